@@ -11,12 +11,24 @@ import (
 // The table is in log order, not in the order of the due times. So it is dense whatever the delays
 // are, and checkpoints, backups and relocations read it like the ready messages. To find the message that is due
 // next, the ids are divided into blocks of delayBlock, and a small heap holds the earliest message of each block.
+//
+// The heap can drop only its top element, so obsolete elements stay until they reach the top. Suppose that a new block
+// gets the messages A, B and C, which are due at 50, 20 and 70:
+//
+//	event    heap after it   reason
+//	add A    A               A begins the block
+//	add B    B A             B is due before the rest of its block
+//	add C    B A             C is not the block's earliest message
+//	take B   A A             the search of the block lists A again, and B is popped
+//	take A   C               the search lists C, and both elements of A are popped
 type delayedMessages struct {
 	last     uint64               // the id of the newest message, or FirstDelayed-1
 	messages table[delayedRecord] // key: the message's id
 	details  table[delayDetails]  // only for the messages that have any
-	// stamps maps each due time that a sender asked for (Delay.Stamp) to the due time that the newest message with
-	// that stamp has got, in milliseconds. It keeps messages with equal stamps in order.
+	// A stamp is the due time that a sender asked for, on the sender's clock (Delay.Stamp). stamps maps it to a due
+	// time on the group's clock, in milliseconds, and so keeps messages with equal stamps in order. If the first
+	// message with a stamp is due at 1007, and a second would be due at 1003, the second gets 1007 too: see
+	// delayer.dueOf.
 	stamps table[int64]
 	// readySince holds the times at which messages became ready, until they leave the queue. The key
 	// is the id that the message got then.
@@ -49,7 +61,8 @@ func (r delayedRecord) describe(id uint64, details delayDetails) DelayedMessage 
 }
 
 // delayDetails holds the values that a delayed message brings to its queue's other tables when it
-// is due. lifetime and bodySize are stored plus 1, so that 0 means absent.
+// is due. lifetime and bodySize are stored plus 1, so that 0 means absent. A lifetime of 0 thus means that the message
+// has no expiration of its own, and a lifetime of 1 stands for an expiration of 0 ms.
 type delayDetails struct {
 	lifetime uint64 // the message's own expiration in milliseconds
 	bodySize uint32 // present if the queue had a byte limit when the message arrived
@@ -102,7 +115,7 @@ func (d *delayedMessages) add(id uint64, r delayedRecord, details delayDetails) 
 	d.store(id, r, details)
 }
 
-// store is like add, but leaves the heap to the caller.
+// store is like add, but leaves the heap to the caller. The restore of a checkpoint builds the heap by itself.
 func (d *delayedMessages) store(id uint64, r delayedRecord, details delayDetails) {
 	d.last = id
 	d.messages.put(id, r)
@@ -144,7 +157,8 @@ func (d *delayedMessages) remove(first, last uint64, fn func(delayedRecord, dela
 	}
 }
 
-// listEarliest adds the earliest message of a block to the heap.
+// listEarliest searches a block, and adds its earliest message to the heap, even if the heap lists it already. It adds
+// nothing for an empty block. For the newest block, it also updates lastDue, with which add compares new messages.
 func (d *delayedMessages) listEarliest(block uint64) {
 	first := dueMessage{due: never}
 	d.messages.each(block*delayBlock, func(id uint64, r delayedRecord) bool {

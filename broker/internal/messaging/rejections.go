@@ -5,10 +5,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// A client's rejection of a message that must be dead-lettered takes these steps:
+//
+//  1. rejections.add collects it in a run, with the channel's other rejections from the same queue and group.
+//  2. When the channel's settlements are submitted, rejections.handOver passes each run to its group.
+//  3. inFlight.beginDeadLetters counts the run for the channel, and charges it to the connection's window for dead
+//     letters. That window bounds the unfinished rejections, and so slows a client that rejects too fast.
+//  4. inFlight.endDeadLetters undoes step 3, once the group has answered.
+
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
-// order per queue. Each group keeps its own messages in order. That is not enough after a queue is
-// relocated, because a channel can then hold the queue's messages from two groups. Only the
-// channel's owner uses this type.
+// order per queue. Only the channel's owner uses this type.
+//
+// Each group keeps its own messages in order. That is not enough after a queue is relocated, because a channel can then
+// hold the queue's messages from two groups. Suppose that it rejects the messages A and B from the former group, and
+// then C from the new one. That makes two runs, and the second has the flag "waits". handOver passes C on only after A
+// and B are dead-lettered. Otherwise the new group could publish C first.
 type rejections struct {
 	pending []*rejection                 // rejections not yet sent to their groups, in order
 	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
@@ -37,8 +48,9 @@ func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	last.messages = entry.AppendID(last.messages, message)
 }
 
-// handOver hands the pending rejections to their groups. The slot is the calling goroutine's turn to use a CPU, and is
-// released while handOver waits.
+// handOver hands the pending rejections to their groups. Before a run with the flag "waits", it waits for all dead
+// letters of the connection, which include the queue's previous run. The slot is the calling goroutine's turn to use a
+// CPU, and is released while handOver waits.
 func (r *rejections) handOver(slot *slots.Slot) {
 	for _, p := range r.pending {
 		if p.waits {
@@ -55,13 +67,14 @@ func (r *rejections) handOver(slot *slots.Slot) {
 	}
 }
 
-// unfinishedRejections counts a channel's rejections that were handed over and are not dead-lettered yet.
+// unfinishedRejections counts a channel's runs that were handed over and are not dead-lettered yet. The outbox's lock
+// guards it.
 type unfinishedRejections struct {
 	count   int
 	waiting []func() // Invariant: empty if count is 0.
 }
 
-// finishOne returns the callbacks that no longer have to wait.
+// finishOne counts one run as finished. After the last one, it returns the waiting callbacks of afterDeadLetters.
 func (u *unfinishedRejections) finishOne() (waiting []func()) {
 	u.count--
 	if u.count == 0 {

@@ -18,6 +18,10 @@ import (
 //
 // Requests to a stream, such as the start of a new reader, get the same grace period: they wait for the majority
 // until that period ends, and then fail.
+//
+// For example, the loss of a broker at 0 s costs a stream its majority, and the grace period is 2 s. A request at 0.5 s
+// waits for up to 1.5 s. At 2 s the readers are ended. A request at 3 s fails at once. The whole Service has one grace
+// period, so the loss of a further broker starts it again for all streams.
 
 // lastLoss records when this broker last lost contact with another broker. A group can lose its majority only through
 // such a loss. So a majority that is missing now has been missing at least since that time.
@@ -39,36 +43,39 @@ func (s *Service) BrokerLost() {
 	l.timer = time.AfterFunc(gateway.ReaderGrace, s.endPartitionedReaders)
 }
 
-// grace returns how much longer requests may wait for the lost broker.
+// grace returns how much longer requests may wait for the lost broker. It is negative once that time is over.
 func (l *lastLoss) grace() time.Duration {
 	l.Lock()
 	defer l.Unlock()
 	return gateway.ReaderGrace - time.Since(l.at)
 }
 
-// endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It either cancels
-// the reader or closes its connection. It costs O(connections + consumers).
+// endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It costs
+// O(connections + consumers).
+//
+// It normally closes the reader's connection with an error, after which the client reconnects. Most clients would take
+// a mere cancel for a deletion of the stream. There are three exceptions:
+//
+//   - A link's reader goes on. If it ended, a shovel would start again at its configured offset, and so skip or repeat
+//     messages.
+//   - A reader of whole chunks is only cancelled. It uses the stream protocol, which can say that one stream is
+//     unavailable.
+//   - A reader whose connection may have exclusive queues is only cancelled, so that those queues survive. This doesn't
+//     apply if the broker is about to close all connections (closesAllSoon). The queues then end anyway, and a cancel
+//     would do harm: a client library doesn't restore a cancelled reader when it reconnects.
 func (s *Service) endPartitionedReaders() {
-	// The loop below cancels some readers instead of closing their connections, so that their exclusive queues survive.
-	// But if the broker is about to close all connections, those queues end anyway. A cancel would then even do harm: a
-	// client library doesn't restore a cancelled reader when it reconnects.
 	closesAllSoon := s.config.PausesMinority && s.routing.IsPartitioned()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
-			// Links are spared. If its reader ended, a shovel would start again at its configured offset, and so
-			// skip or repeat messages.
 			continue
 		}
 		for _, reader := range c.consumers.allConsumers() {
 			switch {
-			case reader.stream == nil, !c.LacksMajority(reader.queue.Group):
+			case reader.stream == nil, !c.LacksMajority(reader.queue.Group): // This consumer is not affected.
 			case reader.stream.WholeChunks, !closesAllSoon && c.exclusive.mayExist():
-				// Two kinds of readers get only a cancel. A reader of whole chunks uses the stream protocol, which can
-				// say that one stream is unavailable. And a client with exclusive queues would lose them if its
-				// connection were closed.
 				c.log.Info("subscription ended", "text", s.noMajority(reader.queue).Text)
 				c.supervisor.consumerCancelled(reader.id, false)
-			default: // Other clients would take a cancel for a deletion. After this error, they reconnect.
+			default:
 				c.life.forceClosed(s.noMajority(reader.queue))
 			}
 		}
@@ -94,6 +101,9 @@ func (s *Service) reachesMajority(ctx context.Context, g entry.GroupID) bool {
 
 // AwaitsLeader reports whether a request to a group would wait, for an election or in reachesMajority. The stream
 // protocol postpones such a request, so that the connection's other streams go on. Safe from any goroutine.
+//
+// Without the majority, the result is true until the grace period ends; after that, the request fails at once. With the
+// majority, it is true while no leader has accepted this broker's gateway.
 func (c *Connection) AwaitsLeader(g entry.GroupID) bool {
 	if c.LacksMajority(g) {
 		return c.service.lastLoss.grace() > 0

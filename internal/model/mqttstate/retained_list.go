@@ -73,7 +73,7 @@ func (l *retainedList) put(m *Retained) {
 		return
 	}
 	p, found := l.seek(m.Key)
-	if p.page == len(*l) {
+	if p.page == len(*l) { // The key is above all others, so it goes to the end of the last page.
 		p.page--
 		p.index = len((*l)[p.page])
 	}
@@ -104,7 +104,8 @@ func (l *retainedList) setPage(i int, page []*Retained) {
 	}
 }
 
-// snapshot returns a list that later changes don't touch. It has at least the messages that a pattern matches.
+// snapshot returns a list that later changes don't touch. It has at least the messages that a pattern matches. The
+// pattern is given as its words. For "b.*.m", the snapshot has the pages from the key "b" up to beyond("b").
 func (l retainedList) snapshot(pattern []string) retainedList {
 	// The words before the first wildcard are fixed. Only the pages with keys that begin with them are needed.
 	fixed := slices.IndexFunc(pattern, func(word string) bool { return word == "*" || word == "#" })
@@ -120,7 +121,8 @@ func (l retainedList) snapshot(pattern []string) retainedList {
 	return slices.Clone(l[first.page:min(last.page+1, len(l))])
 }
 
-// visit yields the messages whose keys a pattern matches. It skips the runs of keys that can't match.
+// visit yields the messages whose keys a pattern matches, in order. It serves State.Retained. After a key that doesn't
+// match, matchKey may name the next key that could. visit then seeks that key, unless the next message has reached it.
 func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
 	for p := (place{}); p.page < len(l); {
 		m := l.at(p)
@@ -138,8 +140,21 @@ func (l retainedList) visit(pattern []string, yield func(*Retained) bool) {
 // matchKey reports whether a pattern matches a key. In the pattern, "*" stands for one word, and a final "#" for any
 // number of words. The other two results let the caller skip later keys of the sorted list. If skipTo is not "", no
 // later key below skipTo matches. If more is false, no later key matches at all.
+//
+// These are the results for the pattern "b.*.m", with the keys in the order of the list:
+//
+//	key       matches   skipTo          more   reason
+//	a.x       no        b               yes    the first word is before "b"
+//	b         no                        yes    too few words, but the next key may extend this one
+//	b.x.d     no        b.x.m           yes    the third word is before "m"
+//	b.x.m     yes                       yes
+//	b.x.m.1   no        beyond(b.x.m)   yes    too many words, as in every key that extends b.x.m
+//	b.x.p     no        beyond(b.x)     yes    the third word is past "m", but b.y.m may still come
+//	c         no                        no     the first word is past "b"
 func matchKey(pattern []string, key string) (matches bool, skipTo string, more bool) {
-	start := 0 // the offset of the key's next word; len(key)+1 after the last word
+	// start is the offset of the key's next word, or len(key)+1 after the last word. So key[:start-1] holds the words
+	// that have matched, and key[:start] adds the dot after them.
+	start := 0
 	for i, wanted := range pattern {
 		if wanted == "#" && i == len(pattern)-1 {
 			return true, "", true

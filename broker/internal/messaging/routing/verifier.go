@@ -63,11 +63,20 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 	return r, err
 }
 
-// Complete gives a publish its final route. If the route must be verified, Complete either leaves the check for
-// later, in Publish.Unproved, or waits for a proof or a refresh.
+// Complete gives a publish its final route. The argument "more" has the routing keys in the publish's CC and BCC
+// headers. isAnswered says that its channel has confirms or transactions.
 //
-// The argument "more" has the routing keys in the publish's CC and BCC headers. isAnswered says that its channel has
-// confirms or transactions.
+// The first row that fits decides how the route is verified. "Way" refers to the three ways in the package comment.
+//
+//	the publish                                         way   Complete
+//	needs no check: see isNeeded                        -     returns at once
+//	names one existing queue, and has no further keys   1     returns at once, and sets in.Unproved
+//	uses the default exchange in any other way          3     waits for a refresh
+//	may go ahead of a proof that is still running       2     returns at once, and sets in.Unproved
+//	is any other publish                                3     waits for a proof
+//
+// in.Unproved leaves the check for later: the caller must make it before it answers. After a wait, Complete routes the
+// publish again, because the topology may have changed. If the wait has failed, it sets in.Unrefreshed.
 func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawProperties, isAnswered bool) error {
 	r := in.Route
 	hasMoreKeys := len(more) > 0
@@ -76,9 +85,9 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 	case !v.isNeeded(isAnswered):
 		return v.routeByHeaders(in, more, properties)
 	case len(r.Exchange) == 0 && r.Fanout == 1 && !r.mayOutliveName && !hasMoreKeys:
-		// The publish names an existing queue, so no new binding can matter. If the queue is deleted, its group
-		// reports that. The exception is mayOutliveName: the topology may delete such a queue without asking its
-		// group, which would then report nothing.
+		// No new binding can matter here. If the queue is deleted, its group reports that. A route with mayOutliveName
+		// belongs to the next case: the topology may delete its queue without asking the group, which then reports
+		// nothing.
 		in.Unproved = UnprovedRoute{route: r}
 		return nil
 	case len(r.Exchange) == 0:
@@ -86,8 +95,9 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 		cover = v.coverByRefresh()
 	default:
 		cover = v.coverByProof()
-		// The publish may "go ahead", that is, be submitted while its proof is still running, only if this broker has
-		// an admission. Its present route may be older than that admission, so it is routed again first.
+		// A publish "goes ahead" if it is submitted while the proof is still running. That needs an admission: this
+		// broker's entry in the topology, which makes each change wait for this broker before it is answered. The
+		// present route may be older than that admission, so the publish is routed again first.
 		if cover.proof.Admission() != 0 && !base.IsClosed(cover.done) {
 			if err := v.routeAgain(in, more, properties); err != nil {
 				return err
@@ -99,10 +109,10 @@ func (v *Verifier) Complete(in *Publish, more []string, properties amqp.RawPrope
 			}
 		}
 	}
-	// During a network partition, the wait can't succeed. So it normally ends early, and the publish is unrefreshed.
-	// But an unrefreshed publish fails if it expects an answer or has a sequence number, and its client must repeat it.
-	// If it goes to a durable queue, the repetition would have to wait for a majority too. Failing early then gains
-	// nothing, so such a publish keeps waiting.
+	// During a network partition, the wait can't succeed, so it normally ends after shortPatience. It goes on if both
+	// of these hold, because failing early would then gain nothing:
+	//   - mayBeRepeated: an unrefreshed publish of this kind fails, and its client must repeat it.
+	//   - mayBeDurable: the repetition may go to a queue on disk, and would then wait for a majority too.
 	mayBeDurable := r.Movable > 0 || r.Varies || hasMoreKeys // Movable counts the queues on disk.
 	mayBeRepeated := isAnswered || in.Options.Sequence > 0
 	in.Unrefreshed = !v.awaitRefresh(cover, mayBeDurable && mayBeRepeated)
@@ -118,7 +128,8 @@ func (v *Verifier) routeAgain(in *Publish, more []string, properties amqp.RawPro
 	return v.routeByHeaders(in, more, properties)
 }
 
-// routeByHeaders gives a publish a route of its own, if its key alone doesn't decide.
+// routeByHeaders computes a route for this one message, if its exchange and key alone don't decide. That is so if the
+// route depends on the message (Route.Varies), or if the message has further keys in CC or BCC.
 func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.RawProperties) (err error) {
 	if !in.Route.Varies && len(more) == 0 {
 		return nil
@@ -145,7 +156,8 @@ func (v *Verifier) mayGoAhead(in *Publish) bool {
 	return in.Options.Sequence == 0 || v.Producers.MayRecordForEachQueue(&in.Options, in.Route)
 }
 
-// coverByRefresh returns a refresh that began after the connection's latest input arrived.
+// coverByRefresh returns a refresh that began after the connection's latest input arrived. It begins one only if the
+// latest refresh is too old for that, and doesn't wait. So 100 publishes that arrive in one read share one refresh.
 func (v *Verifier) coverByRefresh() *refresh {
 	if v.refresh.missesInput(v.Input) {
 		v.refresh.renew(v.Router.Broker.Metadata.BeginRefresh())
@@ -162,7 +174,8 @@ func (v *Verifier) coverByProof() *refresh {
 	return &v.proved
 }
 
-// awaitRefresh makes the reader wait for r, and reports whether r has succeeded.
+// awaitRefresh makes the reader wait for r, which is a refresh or a proof, and reports whether r has succeeded.
+// Wait.timeLeft has the time limits.
 func (v *Verifier) awaitRefresh(r *refresh, evenIfPartitioned bool) bool {
 	if !base.IsClosed(r.done) {
 		v.Reader.Await(Wait{v, r.done, r.since, evenIfPartitioned})

@@ -41,7 +41,7 @@ const (
 // Replay holds one pump's use of the shared rate. A pump reads a stream for one consumer, in batches.
 type Replay struct {
 	from, end uint64    // the pump's offset and the stream's end after the first batch; 0 before that
-	Work      int       // of the current batch, in bytes
+	Work      int       // of the current batch, in bytes; the Scanner sets it, and GiveWay resets it
 	limited   bool      // the limit applied to the last batch
 	paidTill  time.Time // the replay has used up its share until then
 }
@@ -54,9 +54,18 @@ func (r *Replay) MaxBatch() int64 {
 	return MaxBatch
 }
 
-// GiveWay is called after each batch, with the pump's offset and the stream's end. It pauses for as long as the
-// batch's work takes at this replay's share of the rate. It does so only if the pump still reads old messages, has
-// been at least ReplayLead times as fast as the publishers, and the broker's queues are busy.
+// GiveWay is called after each batch, with the pump's offset and the stream's end. It pauses if the replay is limited,
+// which needs three conditions. Suppose that the first batch left the pump at offset 100, with the stream ending at
+// 10,000, and that 500 messages were published since:
+//
+//   - The pump still reads old messages: its offset is below 10,000.
+//   - It has been at least ReplayLead times as fast as the publishers: its offset is at least 100 + 4 × 500.
+//   - The broker's queues are busy.
+//
+// The pause is the time that the batch's work takes at this replay's share of the rate. With a Rate of 32 MiB/s, 2
+// processors and 4 limited replays, the share is 16 MiB/s. A batch that has read 96 KiB and made 128 deliveries has
+// 128 KiB of work, and so costs 7.8 ms. The time since the last pause was due to end counts as paid, up to replayBurst.
+// If that was 1 ms ago, the replay pauses for 6.8 ms.
 func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) {
 	work := r.Work
 	r.Work = 0
@@ -74,6 +83,7 @@ func (r *Replay) GiveWay(ctx context.Context, all *Replays, offset, end uint64) 
 	if !r.limited {
 		return
 	}
+	// The share is in bytes per second. pausing.Add counts this replay too, until GiveWay returns.
 	share := float64(all.Rate) * float64(runtime.GOMAXPROCS(0)) / float64(all.pausing.Add(1))
 	defer all.pausing.Add(-1)
 	now, cost := time.Now(), time.Duration(float64(work)/share*float64(time.Second))

@@ -27,6 +27,15 @@ var ErrOneReplica = errors.New("only one broker has the group: no other broker c
 
 // Server serves the Clients of all living brokers, while this broker leads the group. Its methods are called on the
 // group's loop, except for OnLoop and OnLoopFor.
+//
+// The Server has at most one Session for each broker. Three things can happen to a session:
+//
+//	step      cause                                             effect
+//	suspend   a message may be lost, or the broker is lost      nothing is sent to it; it keeps its messages
+//	resume    MsgHello with the same session id                 a new Session value takes over: see greeted
+//	dismiss   it stays suspended, or its broker has restarted   it ends, and its unacked messages are requeued
+//
+// Lead is called when this broker begins to serve as the leader, and Follow when that ends.
 type Server struct {
 	loop    *raftgroup.Loop
 	group   entry.GroupID
@@ -116,10 +125,21 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 
 // Receive handles a message from a broker's Client. The callback sends a reply, and returns false if
 // the reply is lost. The callback must not block.
+//
+// The first row that fits decides. MsgNotLeader makes the Client send a new MsgHello.
+//
+//	situation                                                  the message
+//	this broker is elected, but Lead is not called yet         waits in srv.early, if that has room
+//	it is a MsgHello of the term in which this broker leads    opens a session
+//	it is any other MsgHello                                   gets MsgNotLeader
+//	it is of this leader's term, and no session can serve it   gets MsgNotLeader
+//	it is of another term                                      is ignored
+//	its session is resuming or ready                           is served
+//	its session has reported all, but is not ready yet         waits in the session's backlog, if that has room
 func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	l := srv.loop
-	// l.Term() is 0 until this broker serves as the leader. If it is elected, but still applies the entries of
-	// earlier terms, keep the message until Lead is called.
+	// l.Term() is 0 until this broker serves as the leader. Once elected, it first applies the entries of earlier
+	// terms.
 	if l.Term() == 0 && l.Err() == nil && l.Elected() && len(srv.early) < maxBacklog {
 		srv.early = append(srv.early, earlyMessage{from, send, m})
 		return
@@ -130,8 +150,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	}
 	s := srv.find(from)
 	if s == nil || s.isClosedOrSuspended() || m.Term != s.term {
-		// No session can serve the message. MsgNotLeader makes the Client send a new MsgHello. A message from
-		// another term is ignored, unless it is a MsgHello, whose Client waits for an answer.
+		// No session can serve the message. A MsgHello is answered whatever its term, because its Client waits.
 		if m.Kind == MsgHello || m.Term == l.Term() {
 			send(NewNotLeader(srv.group, m.Term))
 		}
@@ -140,7 +159,7 @@ func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
 	switch {
 	case s.state == resuming || s.state == ready:
 		s.serve(m)
-	// The Client has resent its state, but the leader has not finished taking it over. Later messages wait for that.
+	// The state is "applying" or "contesting". Session.finishResume passes the backlog to Receive again.
 	case len(s.backlog) < maxBacklog:
 		s.backlog = append(s.backlog, m)
 	default:
@@ -227,6 +246,7 @@ func (srv *Server) LaneBroken(broker string) {
 	}
 }
 
+// suspend starts the time after which AfterRound dismisses a session. A second call does not extend that time.
 func (srv *Server) suspend(s *Session) {
 	if s.suspendedUntil.IsZero() {
 		s.suspendedUntil = srv.loop.Now().Add(srv.suspendTimeout())
@@ -238,10 +258,12 @@ func (srv *Server) suspend(s *Session) {
 // messages. If SetGrace has set a time, BrokerLost only suspends the session.
 //
 // The fault may lie with this leader's own network, so BrokerLost commits an empty entry between the two steps. A
-// leader that is itself partitioned can't commit, so it dismisses no session. If the lost broker is reachable again
-// after the commit, that broker keeps its messages. A slow commit (longer than SuspectTimeout) suggests that this
-// leader's own lanes were broken, and are just being restored. The lost broker then gets a short time (AliveTime) to
-// resume its session.
+// leader that is itself partitioned can't commit, so it dismisses no session. After the commit, there are three cases:
+//
+//   - The broker is reachable again, or its session is gone or replaced. Nothing more happens.
+//   - The commit took longer than SuspectTimeout. That suggests that this leader's own lanes were broken, and are just
+//     being restored. The broker gets a short time (AliveTime) to resume its session.
+//   - The commit was quick, so the fault lies with the other broker. Its session is dismissed.
 func (srv *Server) BrokerLost(broker string) {
 	srv.stopAwaiting(broker)
 	s := srv.find(broker)
@@ -277,6 +299,7 @@ func (srv *Server) dismiss(s *Session) {
 	srv.handler.Release(s)
 }
 
+// close removes a session from the Server. Unlike dismiss, it requeues nothing, so a new Session can take over.
 func (srv *Server) close(s *Session) {
 	if at, found := srv.search(s.broker); found {
 		srv.sessions = slices.Delete(srv.sessions, at, at+1)

@@ -39,17 +39,26 @@ type Deletions struct {
 	pending map[entry.QueueID][]func()
 }
 
-// deleteQueue proposes to delete a queue, or replies with the reason for a refusal. If messages of the
-// queue are being dead-lettered, it refuses the first request. The gateway must then wait until
-// the dead-lettering has finished, and ask again.
+// deleteQueue serves MsgDelete. It proposes to delete a queue, or replies with the reason for a refusal:
+//
+//  1. It waits until this broker's leadership is confirmed and the earlier submissions are applied, so that it judges
+//     the queue's current state.
+//  2. It waits for the result of an earlier deletion of the same queue, if one is pending.
+//  3. It removes the messages that have died, for example by expiry, so that they don't count as ready.
+//  4. It checks the client's conditions, and whether messages of the queue are being dead-lettered (HasJobs).
+//  5. If nothing speaks against the deletion, it calls proposeDeletion.
+//
+// The deletion would lose the messages that are being dead-lettered. So the first request gets ErrDeadLettering. The
+// gateway then waits for those messages, and asks again with deadLettered set, which skips that check: see
+// gateway.Requests.Delete.
 func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
-	// deadLettered is set in the second request, after that wait.
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	from.AfterReadIndex(func() {
 		d.afterDeletion(from, m.Queue, func() {
 			d.deliveries.removeDeadNow() // A publish or a requeue of this round may have made messages die.
 			_, there := d.replica.State.Queue(m.Queue)
 			sealed := d.relocations.isSealed(m.Queue)
+			// These are the two cases at the top of this file, in which the leader can't see all consumers.
 			mayBeUsed := sealed || (there && d.absence.missesConsumer(m.Queue))
 			switch {
 			case ifEmpty && (d.replica.Dispatcher.Ready(m.Queue) > 0 || sealed):
@@ -71,6 +80,9 @@ func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply
 
 // proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
 // removed. The op's result N can't be the reply as it is, because it counts the unacked messages too.
+//
+// For example, the queue has 5 ready and 2 unacked messages now, and 3 publishes precede the op in the log. N is then
+// 10, and the reply is 8. With ifEmpty, a single such publish makes the op fail.
 func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
 	ready, unacked := d.replica.Dispatcher.Ready(q), d.replica.Dispatcher.Unacked(q)
 	s := &raftgroup.Submission{Done: func(o raftgroup.Outcome) {
@@ -118,9 +130,15 @@ func (d *Deletions) afterDeletion(from *gateway.Session, q entry.QueueID, f func
 	}
 }
 
-// Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads the group.
-// Earlier rejections, requeues and publishes may have made some of the queue's messages die. The deletion would lose
-// those, so Discard first lets their dead-lettering finish. Safe from any goroutine.
+// Discard deletes a queue that the topology has unregistered, if the queue exists and this broker leads the group. No
+// client waits for it: the registry's Discarder calls it. Safe from any goroutine.
+//
+// Earlier rejections, requeues and publishes may have made some of the queue's messages die, and the deletion would
+// lose those. So Discard takes these steps on the group's loop:
+//
+//  1. It waits until the earlier submissions are applied (Loop.After).
+//  2. It removes the messages that have died, and waits until they are dead-lettered (AfterJobs).
+//  3. If the queue still exists and this broker still leads, it adds the deletion to the leader's own ops.
 func (d *Deletions) Discard(record *topology.Queue) {
 	q := record.ID
 	mayDelete := func() bool {
