@@ -29,6 +29,8 @@ var (
 func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	key := segmentKey{p.Queue, p.At.Segment}
 	c.mu.Lock()
+	// The segment may be in this replica's own lists, or in those that its catch-up is filling. A list without it gives
+	// a segment of 0 bytes, which the loop skips.
 	stored, _ := segmentOf(c.mu.streams, key)
 	fetching, _ := segmentOf(c.mu.awaited, key)
 	c.mu.Unlock()
@@ -49,6 +51,20 @@ func provesLoss(err error) bool {
 
 // look answers a probe from a segment's files. If the first chunk is lost, look assumes a gap up to the segment's
 // end. It then narrows the gap by that chunk's header, or else by the index. It may read all bytes of the gap.
+//
+// Suppose that a segment has the chunks 0 to 4, and that the probe asks for chunk 1:
+//
+//	state of the files                                            answer
+//	chunk 1 is good                                               the good chunks from 1 on, without a gap
+//	the read fails, but proves no loss                            the error
+//	the segment's file is missing                                 a gap of the chunks 1 to 4
+//	chunk 1 is bad, but its header is good                        a gap of chunk 1 (gapByHeader)
+//	the headers of 1 and 2 are bad, header and record of 3 good   a gap of the chunks 1 and 2 (gapByIndex)
+//	the headers of 1 to 4 are bad                                 a gap of the chunks 1 to 4
+//	the header of 1 is bad, that of 2 good, but its record lost   errUnindexed (checkEmpty)
+//
+// In the last row, the chunk after the damage may be good. But without its record, its slot is unknown, so look can't
+// say where the gap ends. A gap says nothing about the chunk after it, which may be bad too.
 func (s *segmentReader) look(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
 	run, err := s.readAt(key, g, at.Place, chunks.Query{Offset: at.Offset, MaxBytes: repairBytes}, readInto{})
 	if !provesLoss(err) { // The read has succeeded, or its error leaves a doubt.
@@ -96,8 +112,9 @@ func gapByHeader(segment io.ReaderAt, gap chunks.Gap) (_ chunks.Gap, known bool)
 	return chunks.Gap{From: from, To: chunks.Edge{Place: to, Offset: header.Next()}, Time: header.Time()}, true
 }
 
-// gapByIndex ends a gap at the next chunk that has a good header, and a good record in the segment's index file. It
-// ignores errors, because checkEmpty verifies the result.
+// gapByIndex ends a gap at the next chunk that has a good header, and a good record in the segment's index file. A
+// chunk's size is in its header, so after a bad header only the index tells where the later chunks begin. If no such
+// chunk is found, the gap stays as it is. gapByIndex ignores errors, because checkEmpty verifies the result.
 func (s *segmentReader) gapByIndex(key segmentKey, segment io.ReaderAt, gap chunks.Gap) chunks.Gap {
 	index, err := files.Open(s.dir.files, s.dir.path(key)+indexSuffix)
 	if err != nil {
@@ -145,6 +162,8 @@ func checkEmpty(segment io.ReaderAt, gap chunks.Gap) error {
 	return nil
 }
 
+// hasHeaderOf reports whether data contains the header of one of a gap's chunks after the first. It tries each byte
+// that equals chunks.Magic. A header counts if its checksum is right, and its first offset lies inside the gap.
 func hasHeaderOf(gap chunks.Gap, data []byte) bool {
 	for at := bytes.IndexByte(data, chunks.Magic); at >= 0; at = bytes.IndexByte(data, chunks.Magic) {
 		header := chunks.Chunk(data[at:])

@@ -23,8 +23,9 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // The list of held-back deliveries (writer.heldBack) also takes deliveries that are not stale: those that exceed their
 // consumer's prefetch, and those that the flow control of a client that pulls doesn't allow yet.
 
-// stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned
-// holds the delivery back or skips it.
+// stillOwned reports whether a possibly stale delivery can be written now. If not, stillOwned holds the delivery back
+// or skips it. writer.encode calls it in two cases: the delivery's epoch is not the writer's, or its consumer has
+// held-back deliveries.
 func (w *writer) stillOwned(d *delivery) bool {
 	to := d.to
 	if to.heldBack > 0 { // Earlier deliveries to this consumer are held back, and this one must not overtake them.
@@ -60,7 +61,8 @@ func (s *consumer) noteHeldBack() {
 	}
 }
 
-// skipReassigned skips a delivery whose message was given to another consumer.
+// skipReassigned skips a delivery whose message was given to another consumer. The client of a Get waits for an answer,
+// so it hears that the queue is empty. A consumer gives credit for the delivery, so that the group can send another.
 func (w *writer) skipReassigned(d *delivery) {
 	to := d.to
 	w.client.log.Debug("a delivery from before a pause was reassigned", "queue", to.queue.Name, "message", uint64(d.message))
@@ -73,8 +75,8 @@ func (w *writer) skipReassigned(d *delivery) {
 	}
 }
 
-// encodeEnd appends the answer to Cancel. If deliveries to that consumer are held back, it
-// holds the answer back behind them.
+// encodeEnd appends the answer to Cancel. That answer travels as a delivery with the flag isEnd, so that it follows its
+// consumer's last message. If deliveries to that consumer are held back, encodeEnd holds the answer back behind them.
 func (w *writer) encodeEnd(d *delivery) {
 	if d.to.heldBack > 0 {
 		w.holdBack(d)
@@ -109,30 +111,36 @@ func (w *writer) writeHeldBack() error {
 }
 
 // removeStale takes the deliveries out of the buffer and holds them back, because they were encoded before a pause.
-// Other output stays in the buffer.
+// Other output stays in the buffer. For each element of w.encoded, the first row that fits decides:
+//
+//	element                                        its bytes   remark
+//	a large delivery that is partly written        stay        it is recorded with an empty range
+//	a stream's delivery                            stay        its message has no owner
+//	a delivery to a consumer that pulls            stay        AMQP 1.0 has numbered the transfer already
+//	the answer to Cancel, with nothing held back   stay        it overtakes no delivery to its consumer
+//	the answer to Cancel, or a no-ack delivery     go          it is held back
+//	a delivery that awaits its ack                 go          it is held back, and gets a new tag later
+//	a delivery that the client has settled         go          it is skipped: see skipAcked
+//
+// The last row is possible because a delivery gets its tag when it is encoded. An ack of all tags then settles it,
+// although the client has not seen it.
 func (w *writer) removeStale() {
+	// "kept" becomes the new buffer. It has the bytes of w.buffer[:at] that stay.
 	kept, at := make([]byte, 0, cap(w.buffer)), 0
 	for i := range w.encoded {
 		e := &w.encoded[i] // Its bytes are w.buffer[e.from:e.to].
-		// Three kinds of deliveries stay in the buffer. They are counted as written here, because the list
-		// w.encoded is emptied below:
-		//   - a large one that is partly written, which is recorded with an empty range;
-		//   - a stream's, because its message has no owner;
-		//   - one to a consumer that pulls, because AMQP 1.0 has numbered the transfer already.
+		// The deliveries that stay are counted as written here, because the list w.encoded is emptied below.
 		isPartlyWritten := e.from == e.to
 		if isPartlyWritten || e.delivery.to.stream != nil || e.delivery.to.channel.pull != nil {
 			w.written(e)
 			continue
 		}
 		d, receiver := e.delivery, e.delivery.to
-		// The answer to Cancel stays too, unless it must follow a held-back delivery.
 		if d.isEnd && receiver.heldBack == 0 {
 			continue
 		}
 		kept = append(kept, w.buffer[at:e.from]...)
 		at = e.to
-		// A delivery that awaits an ack gives its tag up, and gets a new one when it is encoded again. If the tag is
-		// gone already, the client has settled the delivery without seeing it: see skipAcked.
 		if d.isEnd || receiver.noAck {
 			w.holdBack(d)
 		} else if _, unacked := receiver.channel.unacked.take(e.tag); unacked {

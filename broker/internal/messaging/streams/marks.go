@@ -15,8 +15,27 @@ import (
 //   - before the first message,
 //   - after retention has removed messages that the consumer had not reached,
 //   - once the consumer has passed the messages that the stream had at its start.
+//
+// A mark has these headers:
+//
+//	x-stream-id         the stream's queue id
+//	x-stream-position   the offset that the consumer reads next
+//	x-stream-removed    how many messages it has missed since the last mark, or since its start
+//	x-stream-end        whether it has passed the messages that the stream had at its start
+//	x-stream-turn       only for a consumer that stores its offset under a name: see Marks.turn
+//
+// For example, a stream has the offsets 100 to 499, and a consumer asks to start at 40:
+//
+//	event                                                        position   removed   end
+//	the consumer starts                                          100        60        false
+//	it wants 250 next, but retention has removed all up to 299   300        50        false
+//	it has got message 499                                       500        0         true
+//
+// A consumer that asks for "first" misses nothing at its start, so its first mark has 0 in place of 60.
 
-// Marks is the state of a consumer's marks. The pump owns it. A nil value asks for none.
+// Marks is the state of a consumer's marks. A nil value asks for none. The pump, the goroutine that reads the stream
+// for the consumer, owns it. After Begin, the pump's Scanner calls Reach at each chunk, asks IsDue before each message,
+// and calls Take for a mark that is due.
 type Marks struct {
 	fromFirst bool   // the consumer asked for the oldest message, so it has not missed older ones
 	end       uint64 // the stream's next offset when the consumer started
@@ -39,6 +58,8 @@ func MarksFor(arguments amqp.Table) *Marks {
 
 // Begin prepares the first mark. The start must be a result of Source.Resolve. If retention has removed the message
 // at that offset, Begin moves the start to the oldest message.
+//
+// For a start by timestamp, the offset is not known yet. The first mark then becomes due in the first call of Reach.
 func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStart) error {
 	if m == nil {
 		return nil
@@ -46,7 +67,7 @@ func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStar
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
 	m.end = info.Next
 	if start.Kind == queueargs.StartOffset {
-		// A consumer that wants the oldest message is not located yet, so Reach counts no message as missed.
+		// With fromFirst, located is still false in the call of Reach, which then sets it and counts nothing as missed.
 		m.located, m.due = !m.fromFirst, true
 		m.Reach(start.Offset, info.First)
 		start.Offset = max(start.Offset, info.First)

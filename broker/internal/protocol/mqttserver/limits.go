@@ -12,6 +12,13 @@ import (
 // The check before the commit keeps a hopeless change out of the log, and can refuse a single filter. But it can't
 // see other uncommitted changes. So the submission carries the limit, and the change is checked against it a second
 // time.
+//
+// These are the checks before the commit, with their fields of mqttstate.Limits:
+//
+//	check            limit      bounds the bytes of
+//	growthBy         Retained   the retained messages
+//	checkRoom        Sessions   the persistent sessions, and separately the clean ones
+//	checkQueueRoom   Queues     the sessions' queues and bindings
 
 // maxSubscriptionSize is an upper bound for the size of a subscription's queue and binding in the topology, in
 // bytes.
@@ -84,8 +91,19 @@ func (c *connection) admitSubscription(s *subscription) bool {
 }
 
 // record commits a batch, which holds the changes of several packets: ops for retained messages, and the changed parts
-// of the session (b.parts). If a limit refuses a packet's change, record removes that packet and the later ones from
-// the batch. It then saves the session without them, and returns the refusal.
+// of the session (b.parts). It returns a refusal if a limit has stopped one of the ops. The earlier ops are then
+// applied and the later ones are not, so the caller must still finish the accepted part. It returns err if a commit has
+// failed.
+//
+// A batch with three retained messages has these ops. The first two belong to its ticket, the batch's place in the line
+// of the topics' writers:
+//
+//	index   0                  1                  2           3           4           5
+//	op      end old tickets    begin the ticket   message A   message B   message C   change the session
+//
+// If the limit refuses B, three ops were applied, of which one is a message. record removes B and C from the batch,
+// with the work that waits from B's packet on. If the limit refuses the last op, all three messages stay. In both cases
+// the session's change is not applied. So record saves the session in a second commit, without any new subscriptions.
 func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) {
 	ops, limits := b.ops, b.limits(c.server.Store.MQTTLimits())
 	if b.parts != 0 {
@@ -97,7 +115,7 @@ func (c *connection) record(ctx context.Context, b *batch) (refusal, err error) 
 		return nil, err
 	}
 	refusal, err = err, nil
-	// A batch with retained messages has a ticket, whose ops precede those messages. Count only the messages.
+	// From here on, "accepted" counts only the messages. A batch without retained messages has no ticket.
 	if b.ticket != nil {
 		accepted -= ticketOps
 	}

@@ -12,6 +12,21 @@ import (
 // A session that has sent its whole report may still wait, in one of two states. It is "applying" until its
 // resubmissions are applied. It is "contesting" if it claims messages that an earlier leader may have given to
 // others, and then waits for all other sessions.
+//
+// The leader awaits each living broker, and each broker that it has never reached. If a session doesn't resume, these
+// limits apply, counted from the call of Server.Lead. "Silent" means not heard from within AliveTime.
+//
+//	the broker                                     is awaited
+//	has sent its whole report                      without a limit, unless its session is suspended
+//	is reported as lost (Server.BrokerLost)        until that call
+//	was never reached                              until the log's sessions have resumed, or a limit below
+//	is the suspected previous leader, and silent   for SuspectTimeout
+//	is any other silent broker                     for RecoveryTimeout
+//	is alive                                       for MaxRecoveryTimeout
+//
+// For example, the leader A dies, and B is elected. The sessions of B and C resume within 10 ms, and A stays silent. B
+// gives A up after 100 ms. It then commits the marks that make A's messages count as redelivered, and begins to
+// deliver.
 
 const (
 	// RecoveryTimeout is how long a new leader waits for a silent broker's session to resume. After
@@ -47,6 +62,7 @@ func (srv *Server) Suspect(broker string) {
 	srv.recovery.suspect, srv.recovery.suspectUntil = broker, srv.loop.Now().Add(SuspectTimeout)
 }
 
+// beginRecovery lists the brokers to await, and sets the deadlines. Server.Lead calls it.
 func (srv *Server) beginRecovery() {
 	r := &srv.recovery
 	r.awaited = make(map[string]bool)
@@ -79,7 +95,8 @@ func (srv *Server) Recovering() bool {
 	return srv.loop.BarrierPending() || srv.awaitingSessions() || !srv.handler.PrepareDispatch()
 }
 
-// awaitingSessions stops waiting for overdue sessions, and reports whether any are still awaited.
+// awaitingSessions stops waiting for overdue sessions, and reports whether any are still awaited. It applies the limits
+// at the top of this file. They have no timers, so a limit takes effect at the first call after it has passed.
 func (srv *Server) awaitingSessions() bool {
 	r, now := &srv.recovery, srv.loop.Now()
 	srv.giveUpNeverReached()
@@ -147,6 +164,7 @@ func (srv *Server) AfterRecovery(f func()) {
 	f()
 }
 
+// runDeferred runs the functions of AfterRecovery, if the recovery is over. Server.AfterRound calls it.
 func (srv *Server) runDeferred() {
 	if len(srv.recovery.deferred) == 0 || srv.Recovering() {
 		return
@@ -158,8 +176,9 @@ func (srv *Server) runDeferred() {
 	}
 }
 
-// othersResumed reports whether all sessions that are still awaited are contesting. Their claims can then be
-// decided.
+// othersResumed reports whether all sessions that are still awaited are contesting. Their claims can then be decided.
+// It can't wait until no session is awaited, because a contesting session is awaited itself, and two of them would wait
+// for each other.
 func (srv *Server) othersResumed() bool {
 	// This call only serves to drop the overdue sessions.
 	srv.awaitingSessions()

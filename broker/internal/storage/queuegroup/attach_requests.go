@@ -11,10 +11,17 @@ import (
 // whose client waits for the reply. One without a call number comes from a resuming session, and reattaches an
 // existing consumer.
 
-// serveAttach attaches a consumer, or replies with the reason for a refusal. Under a new leader, a new consumer
-// waits until the gateways have reported the existing consumers, because one of them may have exclusive use of the
-// queue. It also waits while a deletion of its queue is pending. A consumer that is reattaching doesn't wait; it is
-// cancelled if the queue is deleted.
+// serveAttach attaches a consumer, or replies with the reason for a refusal. Some consumers wait before tryAttach. The
+// first case that fits decides:
+//
+//  1. A new exclusive consumer of a queue that is being relocated to this group waits for relocations.afterArrival.
+//     Another consumer may have had exclusive use of the queue in its former group, and may be about to attach here.
+//  2. A reattaching consumer doesn't wait. It is cancelled if the queue is deleted. Nor does a consumer wait that the
+//     leader knows already, because its call is a repetition.
+//  3. Any other consumer waits for two things. Under a new leader, the gateways must have reported the existing
+//     consumers, because one of them may have exclusive use of the queue. And no deletion of the queue may be pending.
+//
+// If the consumer's channel closes during a wait, the request is dropped.
 func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	// Record that the channel is open and holds these messages. The session may get deliveries from here on, so the
 	// log must list it: the next leader then waits for its report.
@@ -25,8 +32,8 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 	// consumer without a rank counts as new.
 	hasRank := m.Consumer.Precedence != 0
 	if m.Consumer.Exclusive && !hasRank && !isReattaching && a.relocations.isArriving(m.Consumer.Queue) {
-		// A new exclusive consumer waits until the queue's relocation to this group ends. Another consumer may have had
-		// exclusive use of the queue before, and may be about to attach here.
+		// This wait ends when further messages arrive from the former group, the relocation ends, or the queue is
+		// deleted.
 		a.relocations.afterArrival(m.Consumer.Queue, func() {
 			if s.isOpen(m.Consumer.Channel) {
 				a.tryAttach(s, m, reply)
@@ -34,7 +41,6 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 		})
 		return
 	}
-	// A consumer doesn't wait if it is reattaching, or if the leader knows it already and the call is a repetition.
 	if isReattaching || a.consumers.byID[m.Consumer.ID] != nil {
 		a.tryAttach(s, m, reply)
 		return
@@ -51,7 +57,12 @@ func (a *attachments) serveAttach(s *sessionChannels, m *gateway.Message, reply 
 	})
 }
 
-// tryAttach attaches a consumer now. If that fails, a new consumer gets a refusal, and a reattaching one is cancelled.
+// tryAttach attaches a consumer now. The attach may fail, for example because the queue is gone or another consumer has
+// exclusive use of it. The two kinds of consumer then differ:
+//
+//   - A new consumer gets a second attempt, once this broker has confirmed that it still leads, and no deletion of the
+//     queue is pending. The first failure may rest on stale state. The reply has the result of the second attempt.
+//   - A reattaching consumer has no call that could be refused, so it is cancelled.
 func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from := s.gateway // As in serveAttach, a wait below must check the Session that brought the message.
 	// A relocation may be reading the queue with an exclusive consumer of its own. If only that prevents the attach,
@@ -60,9 +71,7 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 	switch {
 	case err == nil:
 		reply(a.deliveries.attachReply(m.Consumer.ID, nil))
-	case m.Call != 0:
-		// Another broker may be the leader by now, so the refusal may be based on stale state. Confirm
-		// that this broker still leads, then retry.
+	case m.Call != 0: // a new consumer
 		again := func() {
 			if s.isOpen(m.Consumer.Channel) {
 				err := a.relocations.attachOrFollow(s, m)
@@ -70,8 +79,7 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 			}
 		}
 		from.AfterReadIndex(func() { a.deletions.afterDeletion(from, m.Consumer.Queue, again) })
-	default:
-		// The consumer was reattaching, so no call waits for a refusal. It is cancelled instead.
+	default: // a reattaching consumer
 		if errors.Is(err, queue.ErrExclusiveUse) && !m.Consumer.NoAck && a.sessions.trustsReportOf(from) {
 			// Another consumer excludes this one, although no leader has given up this session. That has one
 			// explanation: the client had cancelled this consumer, the earlier leader then accepted the other, and
@@ -90,16 +98,23 @@ func (a *attachments) tryAttach(s *sessionChannels, m *gateway.Message, reply fu
 }
 
 // serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue.
+//
+// A MsgDetach has one of four meanings:
+//
+//	constructor          cause                                effect
+//	NewDetachClients     the queue is being relocated         no client's consumer gets deliveries here
+//	NewTimeOut           the consumer has not acked in time   it is only paused
+//	NewDetach            the consumer ends                    it is detached
+//	NewDetach, follows   it moves to the queue's new group    it is detached, but not counted for auto-delete
+//
+// After a timeout, the consumer's broker requeues its messages, and then sends an ordinary MsgDetach.
 func (a *attachments) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
 	// The consumer's last acks may linger, waiting for more ops to share their entry. Propose them now.
 	a.replica.Loop.Flush()
 	switch follows, allClients := m.Detach(); {
-	// The queue is being relocated, so this group stops delivering to its clients.
 	case allClients:
 		a.relocations.expel(m.Consumer.Queue)
 		done()
-	// The consumer has not acked in time. It is only paused here: its broker requeues its messages, and then
-	// detaches it.
 	case m.IsTimeOut():
 		a.replica.Dispatcher.Pause(m.Consumer.ID)
 		a.recorder.CountConsumerTimeout(m.Consumer.Queue)

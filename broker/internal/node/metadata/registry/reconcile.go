@@ -28,17 +28,25 @@ type Reconciler struct {
 	expiries *Expiries
 }
 
-// Reconcile makes a group's queues and the registry agree after a crash:
-//   - A queue that only the group has comes from an unfinished declare. It is removed.
-//   - A queue that the registry assigns to another group is the remnant of a relocation. It is removed if it is
-//     empty.
-//   - A queue whose settings differ from its policies is updated.
-//   - A queue that only the registry has was deleted, but the deletion was never confirmed. It is recreated, empty.
+// Reconcile makes a group's queues and the registry agree after a crash. It reads the group's queues, brings the
+// registry up to date, and then compares the two:
+//
+//	in the group   the registry says   likely cause              action
+//	yes            this group                                    update outdated settings; see appendUnsealIfReleased
+//	yes            comes or leaves     a running relocation      none
+//	yes            another group       a relocation's remnant    remove the queue, if it is empty
+//	yes            nothing             an unfinished declare     remove the queue
+//	no             this group          an unconfirmed deletion   recreate the queue, empty
+//
+// "Comes or leaves" means that this group is the queue's Next or Former.
 //
 // A queue that seems left over may belong to a declare or a relocation that is still running. So a removal takes two
 // runs. Reconcile removes only the queues in the set "removable". It returns the other leftover queues in the set
-// "left", which the caller passes to the next run as "removable". A nil set allows all removals at once. If the
-// registry can't be brought up to date, Reconcile returns the given set unchanged.
+// "left", which Sweep passes to its next run as "removable". For example, the first run gets an empty set, finds the
+// queues A and B unregistered, and returns both. Then A's declare finishes. The second run removes only B.
+//
+// A nil set allows all removals at once. A standalone broker passes it at its start. If the registry can't be brought
+// up to date, Reconcile returns the given set unchanged.
 func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
 	list, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info { return g.State().Infos() })
 	if err != nil {
@@ -71,7 +79,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			}
 		}
 	})
-	var outdated []*topology.Queue
+	var outdated []*topology.Queue // the queues whose settings in the group differ from those that their records give
 	for _, id := range inGroup {
 		if q, info := registered[id], infos[id]; q != nil {
 			updated := info.Settings.Configured(r.defaults.Settings(q))
@@ -94,7 +102,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 			ops = r.appendRemoveRemnant(ops, elsewhere[id], info, g.ID())
 		case removable == nil || removable[id]:
 			unregistered = append(unregistered, id)
-		default:
+		default: // The queue is left over, but is not removable yet.
 			left[id] = true
 		}
 	}
