@@ -9,14 +9,25 @@ import (
 
 // This file tells how long a message has been in its queue. A message stores no time of its own. It has the
 // timestamp of the log entry that enqueued it, which liveEntries.times holds by the entry's index.
+//
+// To save memory, entries that are close in time share a timestamp. An entry without its own uses the nearest one
+// before it. For example:
+//
+//	entry                        10      11      12
+//	time of its batch            5.0 s   5.4 s   6.2 s
+//	liveEntries.times            5.0 s   -       6.2 s
+//	EnqueuedAt of its messages   5.0 s   5.0 s   6.2 s
+//
+// When the last message of entry 10 leaves, forgetTime moves the timestamp 5.0 s to entry 11, which still needs it.
 
-// ageStep is the resolution of enqueue times. An entry gets its own timestamp if the previous
-// timestamp is at least ageStep old. Other entries share the nearest earlier timestamp.
+// ageStep is the resolution of enqueue times.
 const ageStep = int64(time.Second)
 
-// noteTime records the time of the entry that is being applied, unless the entry can share an earlier timestamp. It
-// can't share one if its messages expire by their queue's TTL (needsTime), because their expiry needs the exact
-// time.
+// noteTime is called at the end of an entry that holds messages. The entry gets its own timestamp in three cases:
+//
+//   - It has messages that expire by their queue's TTL (needsTime). Their expiry needs the exact time.
+//   - There is no earlier timestamp to share.
+//   - The latest timestamp is at least ageStep old.
 func (es *liveEntries) noteTime() {
 	// No batch has carried a time yet, and a table can't store 0. So these messages' age stays unknown.
 	if es.current.now <= 0 {
@@ -67,8 +78,12 @@ func (es *liveEntries) readySince(q *queueState, message Message) int64 {
 // maxSkippedPauses is how many paused messages Oldest skips in each priority before it gives up.
 const maxSkippedPauses = 256
 
-// Oldest returns when a queue's oldest message was enqueued or, if it was delayed, became ready. It skips the
-// messages that pause for a retry. It returns 0 if it finds no such message. O(priorities).
+// Oldest returns when a queue's oldest message was enqueued or, if it was delayed, became ready. Unacked messages
+// count, but those that pause for a retry don't. It returns 0 if it finds no such message. O(priorities).
+//
+// Within a priority level, the oldest message has the lowest id. So Oldest takes the first message of each level that
+// doesn't pause, and returns the earliest of their times. If a level has no such message, the search runs on into the
+// levels with higher ids. That is harmless: it finds a message that counts for its own level anyway.
 func (m *Machine) Oldest(q entry.QueueID) int64 {
 	s := m.queues.find(q)
 	if s == nil {
@@ -76,7 +91,7 @@ func (m *Machine) Oldest(q entry.QueueID) int64 {
 	}
 	oldest := int64(math.MaxInt64)
 	s.eachLevel(func(_ *Level, base uint64) {
-		// The ids of a priority level begin after "base", and the level's oldest message has the lowest id.
+		// The ids of the level begin after "base".
 		id, r, found := s.messages.next(base)
 		for skipped := 0; found && s.isPaused(id); skipped++ {
 			if skipped == maxSkippedPauses {

@@ -13,22 +13,25 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// A queue is relocated to this group from another group (its "former group") in these steps:
+// A queue is relocated to this group from another group (its "former group") in these steps. In the example, the
+// former group has the unacked message 7, and the ready messages 8 and 9.
 //
 //  1. The op Adopt creates the queue with all its state except the messages. From format level 5
-//     on, the op TakeOver does that: see handover.go.
-//  2. New messages get ids above the former group's last id. They are not delivered yet.
-//  3. The former group's ready messages arrive one by one (see Relocated). They keep their ids
+//     on, the op TakeOver does that: see handover.go. The op records the former group's last id, 9, as the "limit".
+//  2. New messages get the ids above the limit, from 10 on. They are "withheld": they are not delivered yet.
+//  3. The former group's ready messages, 8 and 9, arrive one by one (see Relocated). They keep their ids
 //     and are delivered at once.
 //  4. The op Arrived says that all those messages have arrived. From then on, the new messages are delivered too.
 //
-// The former group may still have unacked messages after step 4. If such a message is requeued, it also moves to this
-// group, and keeps its position in the queue.
+// The former group may still have unacked messages after step 4. If message 7 is requeued there, it also moves to this
+// group. It keeps its id, and so goes ahead of the new messages that are still ready.
 //
 // A queue with a single active consumer delivers nothing before the op Arrived. That op is delayed until the
 // consumers have reattached in this group, so that the same consumer stays active. A queue that is ordered by key
 // also delivers nothing before that op. For that kind of queue, the op Arrived is delayed until the former group has
 // no unacked messages, because this group does not know which consumers hold their keys.
+//
+// The ops Depart and Abandon are in this file too, but serve the other side: the group that a queue leaves.
 
 // arrival is the extra state of a queue that was relocated here from another group.
 type arrival struct {
@@ -194,12 +197,25 @@ func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
 }
 
-// applyRelocationStep applies a step of a relocation to its queue, which exists.
+// applyRelocationStep applies a step of a relocation to its queue, which exists. A step may come late, when the queue
+// is in a later relocation, or has left this group and come back. So most ops carry one of two values in op.Number:
+//
+//   - An epoch is higher for each later relocation. q.fence.epoch is the highest that the queue has seen.
+//   - A number identifies the relocation that once brought the queue to this group (q.number).
+//
+// An op does nothing unless its condition holds:
+//
+//	op               condition                                      effect
+//	Seal, Unseal     its epoch is above the queue's                 sets the epoch, and begins or ends the seal
+//	Depart           its number is the queue's                      keeps the ready messages for the copying consumer
+//	Carried          its number is the queue's                      removes delayed messages that the next group has
+//	Arrived          the queue is arriving                          lets the withheld messages be delivered
+//	DelayedArrived   the queue awaits delayed messages              ends that wait
+//	Abandon          its number is the queue's, which has no epoch  removes the queue
+//	Vacate           the queue is empty, and has no higher epoch    removes the queue
 func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 	switch op.Kind {
 	case Seal, Unseal:
-		// q.fence holds the epoch of the latest relocation that this group knows of. Here and in Vacate, op.Number
-		// is the op's epoch, so the comparison ignores a late op of an earlier relocation.
 		if op.Number > q.fence.epoch {
 			q.fence = fence{epoch: op.Number, sealed: op.Kind == Seal}
 			m.current.touch(q, fx)
@@ -287,7 +303,16 @@ func (q *queueState) restoreAdopted(b []byte, now int64) error {
 	return in.done()
 }
 
-// enqueueRelocated enqueues a message that comes from the queue's former group.
+// enqueueRelocated enqueues a message that comes from the queue's former group, where it had the id op.Former. It
+// ignores a message that has arrived before. Otherwise there are three cases. In the examples, the level's limit is 9,
+// and this group has since given the ids 10 and 11 to new messages.
+//
+//   - A delayed message has no position to keep: it gets its place in the queue when it is due.
+//   - A message up to the limit, such as 8, keeps its id. If it counts as redelivered, the level's RedeliverTo rises
+//     to 8, which marks all ids up to 8.
+//   - A message above the limit, such as 10, was published to the former group after AppendAdopt. This group gives out
+//     those ids itself, so the message gets the next one, 12. Raising RedeliverTo to 12 would mark 10 and 11 too. So
+//     if the message counts as redelivered, it gets a delivery count above 0, which marks only this message.
 func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
@@ -296,22 +321,18 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 		}
 		a, id := q.arrival, op.Former
 		a.arrivedIDs.Add(id)
-		// A delayed message has no position to keep: it gets its place in the queue when it is due.
 		if op.Delay.For > 0 {
 			m.put(q, op, op.Restored.deliveries, fx)
 			continue
 		}
 		l, deliveries := q.levelOf(uint64(id)), op.Restored.deliveries
 		rank := q.rankOf(uint64(id))
-		// The message keeps its former id only if its level had given out that id before the op Adopt. This group
-		// gives the higher ids to new messages. A level's ids begin after baseOf(rank), so that value is no valid id.
+		// A level's ids begin after baseOf(rank), so that value is no valid id.
 		keepsID := id <= a.limits[rank] && uint64(id) != baseOf(rank)
 		if !keepsID {
 			l = q.levelForOp(op)
 			l.Last++
-			id = l.Last // The message was published to the former group after AppendAdopt.
-			// A delivery count above 0 marks only this message as redelivered. The other way, used below, is to raise
-			// the level's RedeliverTo to the id. With the new id, that would mark all earlier messages too.
+			id = l.Last
 			if op.Restored.redelivered {
 				deliveries = max(deliveries, 1)
 			}
@@ -323,8 +344,15 @@ func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
 	}
 }
 
-// wasEnqueued reports whether a former group of the queue enqueued a producer's publish. The second
-// result is false if the publish's sequence number is too old to check.
+// wasEnqueued looks a producer's publish up in the windows that the queue has brought from its former groups. A window
+// covers the ProducerWindow (8192) sequence numbers up to its highest one. If that is 10,000, the results are:
+//
+//	sequence number                enqueued  known  consequence
+//	1808 or lower                  false     false  too old to check: tooOldForQueue refuses the publish
+//	higher, and recorded           true      true   a retry: this queue ignores it (hadInFormerGroup)
+//	higher, and not recorded       false     true   new to that former group
+//
+// If the producer has several windows, the first one that gives one of the first two answers decides.
 func (q *queueState) wasEnqueued(op *Op) (enqueued, known bool) {
 	if q.arrival == nil || len(q.arrival.producers) == 0 {
 		return false, true

@@ -4,6 +4,19 @@ import "encoding/binary"
 
 // This file enqueues dead letters in their target queues. A source may send a dead letter several times, so each
 // target records which deaths it has received. "Dead letters" in doc.go explains the rules.
+//
+// There are two ops. A source sends the op KeptLetter if its strategy is at-least-once: it keeps its message, and
+// repeats the op until all targets have the dead letter. Other sources send the op DeadLetter, and accept a refusal.
+// The two differ in how they treat a target, and in when they report a failure (an OpResult):
+//
+//	the target                DeadLetter                             KeptLetter
+//	has room                  records the death, stores the letter   the same
+//	has received that death   ignores the letter                     the same, and prolongs the record
+//	is full                   records the death, refuses the letter  records nothing, so a repeat can succeed
+//	the op fails if           no target has taken the letter         any target is full or missing
+//
+// "Full" means at a length limit at which the queue refuses publishes (Settings.Refuses). In both ops, a full or
+// missing target doesn't keep the others from storing the letter.
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
 // target queue accepts the dead letter once, however often it is retried. The source queue numbers its
@@ -15,10 +28,9 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 	return binary.AppendUvarint(of.append(append(dst, byte(DeadLetter))), settled)
 }
 
-// enqueueDeadLetter puts a dead letter into each target queue that has not received it yet. A full queue refuses the
-// dead letter, but the other queues still accept it. The refusal is permanent: the full queue records the death as
-// received, and so ignores a repeat. The op reports a failure (an OpResult) only if no queue has the dead letter. That
-// result is only used for statistics, so the session doesn't remember it for a repeated submission.
+// enqueueDeadLetter applies an op DeadLetter: see the table at the top of the file. A full queue's refusal is
+// permanent, because the queue has recorded the death, and so ignores a repeat. The op's failure is only used for
+// statistics, so the session doesn't remember it for a repeated submission.
 func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {
@@ -28,7 +40,6 @@ func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 		// receive records the death, and returns false if the queue had received it before.
 		case !m.receipts.receive(q, deadLetters, op.Death, op.settled):
 			taken = true
-		// Refuses is true if the queue has a length limit at which it refuses publishes.
 		case !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)):
 			taken = true
 			m.putDeadLetter(q, op, fx)
@@ -51,9 +62,9 @@ func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
 	return binary.AppendUvarint(of.append(append(dst, byte(KeptLetter))), settled)
 }
 
-// enqueueKeptLetter puts a dead letter into each target queue that has room for it, and has not received it
-// yet. The session remembers a refusal, and reports it again if the submission is repeated. Otherwise the
-// repetition would have no result, which the source would take for a success.
+// enqueueKeptLetter applies an op KeptLetter: see the table at the top of the file. The session remembers a failure,
+// and reports it again if the submission is repeated. Otherwise the repetition would have no result, which the source
+// would take for a success.
 func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 	failure := OK
 	for i := range op.Queues() {
@@ -61,8 +72,7 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 		switch {
 		case q == nil:
 			failure = NoQueue
-		// This queue already has the dead letter. The source repeats the op until all targets have it. Keep this
-		// queue's record of the death from expiring meanwhile, or the queue would store the dead letter again.
+		// If the record expired while the source still repeats the op, this queue would store the dead letter again.
 		case q.received[deadLetters].has(op.Death):
 			q.received[deadLetters].prolong(op.Death.Stream, m.current.now) // Another target may stay full for days.
 		case q.settings.Refuses() && q.full(m.current.bodySizeOf(op)):
@@ -79,9 +89,12 @@ func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
 }
 
 // putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.
+//
+// The field "forgotten" is the time of the latest death whose record the queue has dropped. If that is 10:00, the
+// letter of a death at 9:59 may be a repeat, and gets the mark. For a death at 10:01, the queue would still have its
+// record of an earlier copy.
 func (m *Machine) putDeadLetter(q *queueState, op *Op, fx *Effects) {
 	m.put(q, op, 0, fx)
-	// forgotten is the time of the latest death whose record the queue has dropped.
 	if forgotten := q.received[deadLetters].forgotten; forgotten != 0 && op.Death.At <= forgotten {
 		// Raise the level's redelivery mark to the new message. That also marks the messages before it.
 		l := q.levelForOp(op)

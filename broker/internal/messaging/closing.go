@@ -14,11 +14,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// This file ends a connection. Release closes its channels, and End frees the rest after the last read.
+// This file ends a connection, in these steps:
 //
-// Between the two, the reader may still find publishes in the socket. The client sent these late publishes without
-// knowing that the connection ends. A channel without confirms or transactions still takes them, because the client
-// could not notice their loss.
+//  1. Something starts the end. The client asks for a close (ReleaseInOrder), or its input ends. Or the state leaves
+//     Running: for Closing if the broker closes the connection (Fail), for Abandoned if the client hangs up while the
+//     reader pauses (leave), and for Ended if the socket is unusable (Abort).
+//  2. The reader calls Release, which closes the channels, and gives back what the client holds in the groups.
+//  3. The reader may still find publishes in the socket. The client sent these late publishes without knowing that the
+//     connection ends. A channel without confirms or transactions may still take them, because the client could not
+//     notice their loss: see Channel.TakesLatePublishes.
+//  4. After its last read, the reader calls End, which frees the rest.
+//
+// End calls Release too, so Release may run more than once.
 
 // releaseTimeout bounds how long a closing channel or connection waits for its acks to be stored, for its
 // messages to be requeued or dead-lettered, and for its exclusive queues to be deleted.
@@ -73,12 +80,18 @@ func (c *Connection) leave(release func()) {
 	c.outbox.Released(len(c.channels.all()) > 0)
 }
 
-// Release closes all channels, which requeues their unacked messages, and deletes the connection's
-// exclusive queues. It waits for both, for at most releaseTimeout. The reader calls it as soon as the
-// state is no longer Running. It forgets all channels except those that take late publishes.
+// Release closes all channels, which requeues their unacked messages, and deletes the connection's exclusive queues.
+// The reader calls it as soon as the state is no longer Running. It takes these steps:
+//
+//  1. It submits the buffered publishes and acks.
+//  2. It waits for each channel's running request, and marks the channel as closed.
+//  3. It waits until the groups were told of the written no-ack deliveries, which step 4 must not requeue.
+//  4. It asks the groups to detach each channel's consumers, and to requeue its unacked messages. It forgets the
+//     channel, unless that takes late publishes.
+//  5. It waits for the groups' answers, and then deletes the exclusive queues. Both share one releaseTimeout.
 func (c *Connection) Release() {
 	c.submitter.flush()
-	// Release may run more than once. A channel that takes late publishes was released by an earlier call.
+	// A channel that takes late publishes was released by an earlier call.
 	channels := slices.DeleteFunc(c.channels.all(), (*Channel).TakesLatePublishes)
 	done := make(chan struct{})
 	// The countdown has one step for each channel, and one for the call of wait.Done after the loops. Without that
@@ -149,8 +162,16 @@ func (s *Service) releaseContext() (context.Context, context.CancelFunc) {
 }
 
 // End frees the connection after the last read. err says why the connection ends; it is nil for a close
-// that both sides agreed on. End releases the client's resources, calls the callback, and waits for the
-// remaining output. So the callback must set a deadline if Peer.Write can block.
+// that both sides agreed on. End takes these steps:
+//
+//  1. If err is set, it stops counting the client toward the limits on connections at once, because step 2 may be
+//     slow. It then waits for its turn. Thousands of sockets can break at once, and only a limited number of those
+//     connections end at a time, so that other clients are still served.
+//  2. It cancels the client's requests, calls Release, and forgets the channels that have taken late publishes.
+//  3. It sets the state Ended, and stops the supervisor and the timer for the login's expiry.
+//  4. It calls beforeLastWrites, and waits until the writer has written the remaining output. So the callback must set
+//     a deadline if Peer.Write can block.
+//  5. It removes the connection from the Service, waits for the connection's goroutines, and reports the end.
 //
 // When End returns, the connection counts toward no limit, and the protocol may write its last bytes straight to the
 // socket.
@@ -159,9 +180,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.outbox.BeginEnd()
 	if err != nil {
 		c.outbox.ClientHasLeft()
-		c.quota.removeConnection() // Do this first: releasing the client's resources may be slow.
-		// Thousands of sockets can break at once. Only a limited number of those connections end at a time, so that
-		// other clients are still served.
+		c.quota.removeConnection()
 		defer c.service.exit.Enter().Leave()
 	}
 	c.life.cancelRequests()

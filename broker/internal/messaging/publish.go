@@ -9,6 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
+// This file takes a publish from its first part to the buffers of its groups. The protocol calls BeginPublish, then
+// SetProperties, and then AddBody for each piece of the body. The body takes one of four ways:
+//
+//	the body                             is collected in              and goes on through
+//	is empty, or comes in one piece      nothing                      enqueue
+//	comes in pieces, for one group       its own op, after the head   enqueueAssembled
+//	comes in pieces, for several groups  a plain slice                enqueue
+//	comes in pieces, and is not needed   nothing                      enqueue, which only counts it
+//
+// The method assemble chooses among the last three, and has the exact conditions. The variable "tag" is always a
+// publish's confirm tag, and is 0 if the channel has no confirms.
+
 const (
 	// A message of at least ownSubmissionBytes that arrives in pieces becomes a submission of its own,
 	// instead of being appended to the group's other ops.
@@ -80,6 +92,15 @@ func (p *Publisher) SetPropertiesWith(properties amqp.RawProperties, sections []
 	return err
 }
 
+// takeProperties does the work of SetPropertiesWith:
+//
+//  1. It checks the size and the properties, and reads the headers that are options for the broker, such as the
+//     producer's sequence number.
+//  2. It removes the producer's headers of a link or the MQTT server, and takes further routing keys from CC and BCC.
+//  3. It gets the final route from Verifier.Complete. The route of BeginPublish knew only the exchange and the key, and
+//     this broker's topology may have been outdated. The reader may wait here.
+//  4. It gives the properties their stored form: with a negated delay, the sections of AMQP 1.0, and the keys of BCC.
+//  5. It enqueues a publish without a body. For any other, it copies the properties, which wait for the body.
 func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byte, size uint64) (err error) {
 	in, c := &p.incoming, p.parts
 	if size > uint64(c.service.config.MaxMessageSize) {
@@ -103,7 +124,6 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if options.Sequence > 0 {
 		properties = c.producers.withoutLinkProducer(properties, options.Producer)
 	}
-	// The headers CC and BCC add routing keys.
 	var extraKeys, bcc []string
 	if options.Rewrites {
 		if properties, extraKeys, bcc, err = rewriteHeaders(properties); err != nil {
@@ -213,8 +233,20 @@ func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target
 	return append(p.parts.producers.appendProducer(ops, &p.incoming.Options, r, t), r.Deduplicated...)
 }
 
-// enqueue appends a complete message to the buffers of its queues' groups. It fails only if the
-// channel's transaction has grown too large.
+// enqueue appends a complete message to the buffers of its queues' groups. It fails only if the channel's transaction
+// has grown too large. The first of these cases decides:
+//
+//	the channel has transactions                          the transaction keeps the message
+//	the route has no queue                                Publisher.unroutable handles it
+//	unrefreshed, with a confirm or a sequence number      the publish fails, and no queue stores it
+//	Route.Relocating, with a confirm or sequence number   the same: see refuseRelocating
+//	any other publish                                     each target's buffer gets an op
+//
+// Unrefreshed means that this broker could not bring its topology up to date, so the route may lack a queue. Such a
+// publish must not be confirmed. Nor may a group store its sequence number: that group would drop the client's retry as
+// a duplicate, also for the missed queue. An unrefreshed publish with neither goes to the queues that are known.
+//
+// A publish to several groups gets one confirm for all of them, and a sharedConfirm collects their outcomes.
 func (p *Publisher) enqueue(properties, body []byte) error {
 	in, c := &p.incoming, p.parts
 	// Follow updates the route if a queue was relocated while the message arrived.
@@ -226,9 +258,8 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 	if c.service.isTapped() {
 		p.tracer.tracePublish(in, p.transactions.open, r, tag, properties, body)
 	}
-	// Unrefreshed means that this broker could not bring its topology up to date, so the route may lack a queue.
-	// Without confirms, no nack can tell the client of that. But some replies promise all earlier publishes, as STOMP's
-	// receipt does. So note the publish for Connection.TakeUnrefreshed, which the protocol calls before such a reply.
+	// Without confirms, no nack can report an unrefreshed publish. But some replies promise all earlier publishes, as
+	// STOMP's receipt does. So note the publish for Connection.TakeUnrefreshed, which the protocol calls before those.
 	if in.Unrefreshed && p.mode.Load() == modePlain {
 		c.producers.noteUnrefreshed()
 	}
@@ -242,10 +273,6 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 		p.unroutable(r, mandatory, tag, properties, body)
 		return nil
 	case in.Unrefreshed && (options.Sequence > 0 || tag != 0):
-		// The route may lack a queue, so the publish must not be confirmed. It fails here, and no queue stores it. If a
-		// group stored its sequence number, that group would drop the client's retry as a duplicate, also for the
-		// missed queue. (An unrefreshed publish with neither a confirm nor a sequence number goes on below, to the
-		// queues that are known.)
 		c.inFlight.failPublish(&p.confirms, tag)
 		return nil
 	case r.Relocating && (options.Sequence > 0 || tag != 0):
@@ -283,12 +310,14 @@ func (p *Publisher) enqueue(properties, body []byte) error {
 // its confirm by then.
 func (p *Publisher) refuseRelocating(tag uint64) { p.parts.inFlight.failPublish(&p.confirms, tag) }
 
-// enqueueAssembled submits a message whose body was assembled inside its op. A small message is not
-// submitted at once, but is appended to the group's other ops.
+// enqueueAssembled is like enqueue, for a message whose body was assembled inside its op. There are three cases:
+//
+//   - A relocation has changed the route while the body arrived, so the op is outdated. The body is taken out of it,
+//     and enqueue encodes the publish again.
+//   - The op is smaller than ownSubmissionBytes. It joins the group's buffered ops, and is submitted with them.
+//   - The op is larger. It becomes a submission of its own at once, which saves a copy of the body.
 func (p *Publisher) enqueueAssembled() {
 	in, c := &p.incoming, p.parts
-	// If a relocation has changed the route while the body arrived, the op is outdated. Take the body out of it, and
-	// encode the publish again.
 	if r := c.router.Follow(in.Route); r != in.Route {
 		in.Route, in.target = r, nil
 		body := in.assembled[len(in.assembled)-int(in.size):]

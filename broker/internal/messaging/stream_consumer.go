@@ -19,6 +19,16 @@ import (
 // Instead, a goroutine called the pump reads the stream while the consumer has credit (stream_pump.go). The pump puts
 // one batch of deliveries into the outbox, and waits until the writer has written them. Acks, nacks and rejections give
 // credit, and remove no message. If the consumer has named itself, an ack also stores its offset (streams.Bookmark).
+//
+// There are three kinds of consumer. Each delivery uses up one credit.
+//
+//	kind                         ConsumerSpec has   a delivery is   credit comes from
+//	with a prefetch              neither one below  a message       the prefetch, and then each settled delivery
+//	pulls (AMQP 1.0)             Puller             a message       its client's requests: see pull_credit.go
+//	of chunks (stream protocol)  Stream             a whole chunk   StreamSpec.Credit, and then Channel.Credit
+//
+// A consumer of messages may also ask for marks: deliveries without a message that tell it its position
+// (streams.Marks).
 
 // maxStreamReads bounds how many of a connection's consumers hold chunks at a time.
 const maxStreamReads = 4
@@ -68,14 +78,18 @@ type streamConsumer struct {
 	decoder   convert.Decoder
 }
 
-// newStreamConsumer checks a request to consume from a stream.
+// newStreamConsumer checks a request to consume from a stream, and returns the consumer's state. It starts nothing:
+// attachToStream does that.
+//
+// A consumer of chunks brings its StreamSpec. For the other two kinds, newStreamConsumer builds one from the request's
+// arguments. Unless such a consumer pulls, its own prefetch and its acks are its only source of credit. So it is
+// refused if it has no prefetch or sends no acks. It is also refused if its channel has a shared prefetch.
 func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *ConsumerSpec) (*streamConsumer, error) {
 	spec := m.Stream
 	if spec == nil {
-		// The consumer gets single messages, and its arguments say where it begins.
 		start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
 		switch {
-		case m.Puller != nil: // It pulls: its client grants credit. Others get theirs from a prefetch and acks.
+		case m.Puller != nil: // It pulls, and so needs none of these checks.
 		case ch.prefetch.perConsumer.Load() == 0:
 			return nil, amqp.PreconditionFailed("consumer prefetch count is not set for stream queue '%s' in vhost '%s'", q.Name, q.Vhost)
 		case m.NoAck:
@@ -96,7 +110,6 @@ func (ch *Channel) newStreamConsumer(ctx context.Context, q *topology.Queue, m *
 		credited: make(chan struct{}, 1), written: make(chan struct{}, 1), heldBack: make(chan struct{}, 1),
 	}
 	if !r.WholeChunks {
-		// The arguments may ask for marks, which are deliveries that only tell the consumer its position.
 		r.Marks = streams.MarksFor(m.Arguments)
 		var err error
 		if r.Bookmark, err = streams.BookmarkFor(q, m.Arguments); err != nil {
@@ -117,15 +130,22 @@ func (s *consumer) source() streams.Source {
 	return streams.Source{Queue: s.queue, Leader: s.channelQueue.buffer.group, Open: s.channel.conn.service.config.Stream}
 }
 
-// attachToStream is like attach. It fixes the start before the client is answered, so that the consumer
-// misses nothing that is published after the answer.
+// attachToStream is like attach, for a stream. It fixes the start before the client is answered, so that the consumer
+// misses nothing that is published after the answer. Three calls may each change the start:
+//
+//  1. Source.Resolve turns a start such as "next" into an offset.
+//  2. Bookmark.Begin may replace it by the position that is stored under the consumer's name, if it has a name.
+//  3. Marks.Begin moves it to the oldest message, if the consumer wants marks and retention has removed that offset.
+//
+// Then attachToStream attaches the consumer, and starts its first pump. A consumer of chunks may have no start yet. It
+// is attached too, but gets no pump until ReadFrom.
 func (s *consumer) attachToStream(ctx context.Context, started func(tag string)) error {
 	r, service := s.stream, s.channel.conn.service
 	if !service.reachesMajority(ctx, s.queue.Group) {
 		r.end()
 		return service.noMajority(s.queue)
 	}
-	if r.start != nil { // Without a start, the consumer reads nothing until ReadFrom.
+	if r.start != nil {
 		start, err := s.source().Resolve(ctx, *r.start)
 		if err == nil {
 			err = r.Bookmark.Begin(ctx, s.source(), r.Marks, &start)
@@ -149,9 +169,15 @@ func (s *consumer) attachToStream(ctx context.Context, started func(tag string))
 	return nil
 }
 
-// reclaimFromStream takes back the unused credit of a stream's consumer that pulls, and then calls done. With drain,
-// the consumer first gets the messages up to the stream's present end, as far as its credit goes. The pump then waits
-// for new credit.
+// reclaimFromStream takes back the unused credit of a stream's consumer that pulls, and then calls done. It stops the
+// running pump, so that nothing uses the credit meanwhile. A new goroutine goes on with the same r.pump, and so at the
+// same offset:
+//
+//  1. With drain, it delivers the messages up to the stream's present end, as far as the credit goes.
+//  2. It sets the credit to 0, and calls done.
+//  3. It runs the pump as usual, which waits for new credit.
+//
+// For example, a consumer with a credit of 10 drains while 3 messages are left. It gets those, and loses the other 7.
 func (s *consumer) reclaimFromStream(drain bool, done func()) {
 	r := s.stream
 	s.channel.conn.consumers.replacePump(s, func(ctx context.Context) {
@@ -217,7 +243,9 @@ func signal(c chan struct{}) {
 	}
 }
 
-// content returns a delivery's content, which is valid until the next call. Only the writer calls it.
+// content returns a delivery's content, which is valid until the next call. Only the writer calls it. The argument
+// "stored" holds the delivery's bytes from the pump's batch. For a consumer of chunks they are the body, and for a mark
+// they are the properties. Otherwise they are a message in the stream's format, which content decodes.
 func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 	if r.WholeChunks {
 		return entry.Content{Body: stored}

@@ -48,7 +48,16 @@ type Connection interface{ Fail(*amqp.Error) }
 // Checker owns a connection's login, and the cached answers about its user's rights. Set the exported fields, and then
 // call SetIdentity. Only the reader may call the methods, unless they say otherwise.
 //
-// A user has "own rights" if its login backend decides what it may do. For other users, the topology decides.
+// A user has "own rights" if its login backend decides what it may do. The fields identity and grants tell three kinds
+// of user apart:
+//
+//	the login was checked by   its rights come from        identity   grants   permissions are cached in
+//	the topology               the topology                nil        nil      permits
+//	another backend            the topology                set        nil      permits
+//	any backend                the login ("own rights")    set        set      grants
+//
+// A "check" is a function that gets the topology's state, and returns nil or a refusal. Needs, NeedsForDeadLetters and
+// Always make checks, and FirstRefusal runs them. May, MayBind and MayConfigureExchange do both for common requests.
 type Checker struct {
 	Topology    Topology
 	Reader      Reader
@@ -103,7 +112,11 @@ func (a *Checker) CheckVhost() (refusal *amqp.Error) {
 	return refusal
 }
 
-// checkAccess returns nil if the connection's user has the permission, and error 403 otherwise.
+// checkAccess returns nil if the connection's user has the permission, and error 403 otherwise. For a user with own
+// rights, it may instead return errMustAsk: see FirstRefusal.
+//
+// For other users, it caches only granted permissions, so a refusal always comes from the topology. It empties the
+// cache if that is full, or if the topology's AccessVersion has changed.
 func (a *Checker) checkAccess(s *topology.State, action users.Action, kind topology.ResourceKind, name string) *amqp.Error {
 	if a.grants != nil {
 		return a.grants.check(a.identity, a.Vhost, login.Question{Action: action, Kind: kind, Name: name})
@@ -126,7 +139,8 @@ func (a *Checker) checkAccess(s *topology.State, action users.Action, kind topol
 	return nil
 }
 
-// CheckTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil.
+// CheckTopics returns error 403 unless the user may use the routing keys with the exchange, which may be nil. Only a
+// topic exchange restricts its keys. Like checkAccess, CheckTopics may return errMustAsk, which FirstRefusal handles.
 func (a *Checker) CheckTopics(s *topology.State, action users.Action, x *topology.Exchange, key string, more ...string) *amqp.Error {
 	if a.grants == nil {
 		return s.CheckClientTopics(a.User, a.ClientID, action, x, key, more...)
@@ -144,8 +158,18 @@ func (a *Checker) CheckTopics(s *topology.State, action users.Action, x *topolog
 }
 
 // FirstRefusal runs checks in order, under the topology's lock, and returns the first error. A nil
-// *amqp.Error becomes a nil error. If a check needs a remote backend's answer, FirstRefusal waits for
-// that answer without the lock, and runs all checks again. Only the reader may call it.
+// *amqp.Error becomes a nil error. Only the reader may call it.
+//
+// A check can't wait for a remote backend under that lock. It records its question in grants.wanted, and returns
+// errMustAsk. FirstRefusal then asks the backend without the lock. A refusal ends the call. A permission is cached, and
+// all checks run again, so a check may run several times.
+//
+// For example, take the first request of a user whose rights all come from a remote backend. If the request needs one
+// permission, the loop has three rounds:
+//
+//  1. The check stops at the right to the vhost, which SetIdentity has marked as not fresh. The backend confirms it.
+//  2. The check stops at the permission. The backend grants it.
+//  3. The check finds both answers in the cache, and passes.
 func (a *Checker) FirstRefusal(checks ...func(*topology.State) *amqp.Error) error {
 	a.AgeGrants()
 	for {
@@ -220,7 +244,8 @@ func (a *Checker) askBackend() (refusal *amqp.Error) {
 	return nil
 }
 
-// AgeGrants makes the next operations ask the backend again, if its answers are old or too many.
+// AgeGrants makes the next operations ask the backend again, if its answers are old or too many. FirstRefusal calls it.
+// So does the router, because a publish with a cached route runs no check.
 func (a *Checker) AgeGrants() {
 	if a.grants == nil {
 		return

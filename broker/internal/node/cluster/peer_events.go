@@ -8,9 +8,28 @@ import (
 // This file handles the backbone's events about peers and lanes. Together with messages.go it
 // implements backbone.Handler. A "replacement" is a broker that has lost its data, and has restarted with a new raft
 // id.
+//
+// Each callback first waits for c.starting, because the backbone may call before Cluster.Start has returned.
+//
+// A lane of the class Gateway serves two roles of this broker. Its gateways (c.Gateways) use the groups that the peer
+// leads, and its servers (c.Servers) serve the peer's gateways in the groups that this broker leads. A loss in either
+// direction may have hit both roles. So LaneReset (incoming) and LaneBroken (outgoing) take the same three steps:
+//
+//  1. suspendSessions: the servers stop delivering to the peer, until its gateways have resumed their sessions.
+//  2. failRequests: the requests outside of sessions fail, because their answers may never come.
+//  3. resumeGateways: this broker's gateways send their state to the peer again.
 
-// PeerUp is called when a broker becomes reachable. The broker is trusted, and may take part, if it has the incarnation
-// that this broker expects. At the first contact, any broker but a replacement is trusted.
+// PeerUp is called when a broker becomes reachable. A peer may take part only if it is "trusted". That depends on its
+// incarnation, the id of its data directory, and on the incarnation that this broker has on record for the name:
+//
+//	on record     the peer               outcome
+//	the same      has kept its data      trusted
+//	none          is no replacement      trusted, and recorded: this is the first contact
+//	none          is a replacement       not trusted until the member list shows it: see admitReplacements
+//	another one   has lost its data      not trusted; the log line tells the operator what to do
+//
+// The third case occurs if this broker has lost its own data too. It must then learn from the topology whether an
+// operator has admitted the peer.
 func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	c.starting.Wait()
 	defer c.Peers.NoteChange()
@@ -19,9 +38,7 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case trusted:
 		c.welcome(name)
 		c.Founding.wake() // If this broker waits to found a cluster, it has just accepted another founder.
-	case expected == 0: // The peer is a replacement, and this broker has no incarnation on record for it.
-		// That happens if this broker has lost its own data too. It must then learn from the topology whether an
-		// operator has admitted the peer: see admitReplacements.
+	case expected == 0: // The peer is a replacement, and has no incarnation on record.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	case c.Layout.IsStandby(name):
 		c.Logger.Error("a standby has come back without its data: start it empty, with --standby --join", "broker", name)
@@ -46,15 +63,21 @@ func (c *Cluster) welcome(name string) {
 	}
 }
 
-// PeerDown is called when a broker becomes unreachable. The groups that it led elect new leaders. Its consumers'
-// unacked deliveries are requeued, unless other brokers still reach it.
+// PeerDown is called when a broker becomes unreachable. It takes these steps:
+//
+//  1. It checks whether the fault may be this broker's own. If the lanes to all brokers broke at once, this process
+//     may have been paused without its clock showing it. Only the lanes within the active site count.
+//  2. It forgets what the peer has reported, such as its alarm, which may have blocked this broker's publishers.
+//  3. It tells the elections, so that the groups that the peer led get new leaders.
+//  4. It decides on the unacked deliveries of the peer's clients. If other brokers still reach the peer, only the route
+//     is broken, and the peer's sessions are just suspended. This broker's groups will get leaders that reach the peer,
+//     so its clients can keep their deliveries. Otherwise Server.BrokerLost normally requeues them.
+//  5. It disconnects this broker's gateways from the peer, drops the queued messages, and fails the pending requests.
 func (c *Cluster) PeerDown(name string) {
 	c.starting.Wait()
 	defer c.Lanes.NoteRoom() // Wake the senders that wait for room on a lane to the peer.
 	defer c.Peers.NoteChange()
 	c.Peers.Down(name)
-	// If the lanes to all brokers broke at once, this process may have been paused without its clock showing it.
-	// Only the lanes within the active site count.
 	if !c.Layout.IsStandby(name) && !c.Layout.StandsBy() && c.Peers.AllLanesBroke() {
 		c.Pause.Assume() // Other brokers may lead by now, so act as after a measured pause.
 	}
@@ -64,8 +87,7 @@ func (c *Cluster) PeerDown(name string) {
 	c.Applied.PeerDown(name)
 	c.Statuses.ApplyAlarms()
 	c.Elections.PeerDown(name)
-	if c.Routes.Lives(name) { // Other brokers still reach the peer, so only the route is broken.
-		// This broker's groups will get leaders that reach the peer, so the peer's clients can keep their deliveries.
+	if c.Routes.Lives(name) {
 		c.suspendSessions(name)
 	} else {
 		for _, t := range c.Servers.All() {
