@@ -40,15 +40,19 @@ func (d *delayedImage) append(out *blockWriter, b []byte) []byte {
 	return d.readySince.append(out, d.stamps.append(out, b, appendTime), appendTime)
 }
 
-// restore reads what delayedImage.append wrote.
+// restore reads what delayedImage.append wrote, in this order:
+//
+//  1. The highest id ever given out (lastIssued). Its message may be gone, so it may exceed the last id that is read.
+//  2. The details, which are a message's optional values: its expiration, its body's size and its key. They come before
+//     their messages, so they wait in a temporary table.
+//  3. The messages. restoreMessages copies their details to d.details. If the two tables then differ in size, some
+//     details belong to no message, and the checkpoint is malformed.
+//  4. The stamps, and the times at which formerly delayed messages became ready.
 func (dl *delayer) restore(in *blockReader, q *queueState) {
 	d := dl.newDelayed(q)
 	q.delayed = d
-	lastIssued := in.atMost(maxDelayedID) // the highest id ever given out; its message may be gone
+	lastIssued := in.atMost(maxDelayedID)
 	anyKey := func(uint64) bool { return true }
-	// Details are a message's optional values: its expiration, its body's size and its key. They come before the
-	// messages, so they wait in a temporary table. restoreMessages copies them to d.details. If the two tables then
-	// differ in size, some details belong to no message.
 	details := table[delayDetails]{pool: d.details.pool}
 	readTable(in, &details, anyKey, func() delayDetails {
 		return delayDetails{lifetime: in.atMost(maxTTLMillis + 1), bodySize: uint32(in.atMost(math.MaxUint32)), orderKey: in.uvarint()}
@@ -58,8 +62,8 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	if lastIssued < lastRead || details.live != d.details.live {
 		in.fail("delayed messages")
 	}
-	// Ids are divided into blocks of delayBlock, and d.lastDue must be the earliest due time in the block of
-	// lastIssued. If lastRead lies in an earlier block, the block of lastIssued has no message left.
+	// d.lastDue must be the earliest due time in the block of lastIssued. If lastRead lies in an earlier block, the
+	// block of lastIssued has no message left. With "never", the next message in that block gets into the heap.
 	if lastIssued/delayBlock != lastRead/delayBlock {
 		d.lastDue = never
 	}
@@ -68,9 +72,22 @@ func (dl *delayer) restore(in *blockReader, q *queueState) {
 	readTable(in, &d.readySince, q.has, in.time)
 }
 
-// restoreMessages reads the delayed messages, and rebuilds the heap d.earliest. Ids are divided into blocks of
-// delayBlock, and the heap needs only the message of each block that is due first. The heap is sorted once at the
-// end, which is faster than adding the messages one by one.
+// restoreMessages reads the delayed messages. A message's id and the index of its log entry are stored as differences
+// from the previous message's. The same pass rebuilds three things that the checkpoint doesn't store:
+//
+//   - The references to log entries. Each message is one, and consecutive messages of an entry are counted in one call.
+//   - The list of crowded entries. If a message lies far into its entry, the leader reads that entry before the message
+//     is due: see Machine.TakeCrowdedEntries.
+//   - The heap d.earliest. Ids are divided into blocks of delayBlock, and the heap needs only the message of each block
+//     that is due first. It is sorted once at the end, which is faster than adding the messages one by one.
+//
+// For example, with four messages:
+//
+//	block   entry   due   d.earliest afterwards   call of retain
+//	A       10      900   900
+//	A       10      500   500
+//	A       12      700   500                     2 for entry 10
+//	B       12      300   500, 300                2 for entry 12, after the loop
 func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *table[delayDetails]) {
 	d := q.delayed
 	var id, previousIndex uint64 // id and entry index of the previous message
@@ -87,21 +104,17 @@ func (dl *delayer) restoreMessages(in *blockReader, q *queueState, details *tabl
 			in.fail("delayed message")
 			return
 		}
-		// Each message is a reference to its log entry. Consecutive messages of one entry are counted in one call.
 		if index != previousIndex && uncounted > 0 {
 			dl.entries.retain(previousIndex, uncounted)
 			uncounted = 0
 		}
 		previousIndex, uncounted = index, uncounted+1
-		// If the message lies far into its log entry, list that entry, so that the leader reads it before the
-		// message is due: see Machine.TakeCrowdedEntries.
 		dl.noteCrowded(index, message.offset)
 		var ownDetails delayDetails
 		if details.live > 0 {
 			ownDetails, _ = details.get(id)
 		}
-		// A block's first message gets a new element of the heap. A message of that block that is due sooner
-		// replaces it.
+		// d.last is still the previous message's id, and d.lastDue is the earliest due time in its block.
 		if n := len(d.earliest); n == 0 || id/delayBlock != d.last/delayBlock {
 			d.earliest, d.lastDue = append(d.earliest, dueMessage{message.due(), id}), message.due()
 		} else if message.due() < d.lastDue {

@@ -5,17 +5,28 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// enqueue applies a publish. Each target queue stores the message, ignores it as a duplicate, or refuses it because
-// the queue is full. Dead letters have rules of their own, and so do restored messages, which come from a backup, a
-// migration or a relocation.
+// enqueue applies a publish, in these steps:
 //
-// A publish with a producer's sequence number is checked in two steps. First it is checked as a whole, against the
-// group's record of the producer (isNew) and the records that relocated queues have brought along (tooOldForQueue).
-// Then each queue is checked, because a retry may be new to only some of its queues. For example, the first attempt
-// has reached one queue here, and another target queue was relocated to this group afterwards.
+//  1. It hands on the ops with rules of their own: dead letters, and restored messages, which come from a backup, a
+//     migration or a relocation.
+//  2. If an idempotent producer has numbered the publish, it checks the publish as a whole. It stops at a repeat, and
+//     at a number that is too old for the group's record (isNew) or for one that a relocated queue has brought along
+//     (tooOldForQueue).
+//  3. It refuses the publish if a target is sealed for a relocation, and would have to remember a sequence number or a
+//     deduplication key. The queue's new group would not know that number or key, and would store a retry again.
+//  4. Each target queue ignores the message as a duplicate, refuses it because the queue is full, or stores it. A retry
+//     may be new to only some of its queues. For example, the first attempt has reached one queue here, and another
+//     target queue was relocated to this group afterwards.
+//  5. It reports the code Full if a queue has refused. Otherwise the group remembers the sequence number, if a queue
+//     has stored the message.
 //
-// The producer may also retry a publish that a full queue has refused. To avoid duplicates from that retry, a publish
-// with a sequence number is enqueued in all of its queues or in none (storeNowhere).
+// A producer may retry a publish that a full queue has refused, and the group has not remembered that number. To avoid
+// duplicates from that retry, a numbered publish is enqueued in all of its queues or in none (storeNowhere). Take a
+// publish to the queues A and B, of which B is full:
+//
+//	the publish has      A           B         result
+//	no sequence number   stores it   refuses   Full
+//	a sequence number    skips it    refuses   Full; a retry reaches both once B has room
 func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 	if op.Restored.present {
 		m.enqueueRestored(ordinal, op, fx)
@@ -29,13 +40,11 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		m.enqueueDeadLetter(ordinal, op, fx)
 		return
 	}
-	hasProducer := op.Sequence > 0 // An idempotent producer has numbered the publish.
-	// A producer's publish stops here if it is a repeat, or too old to check. Both calls record the outcome in fx.
+	hasProducer := op.Sequence > 0
+	// Both calls record the outcome in fx.
 	if hasProducer && (!m.producers.isNew(ordinal, op, fx) || m.tooOldForQueue(ordinal, op, fx)) {
 		return
 	}
-	// A queue that is sealed for a relocation refuses a publish with a sequence number or a deduplication key,
-	// because its new group would not know that number or key, and would store a retry again.
 	if m.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
@@ -82,7 +91,6 @@ func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full, N: kept})
 		m.sessions.rememberRefusal(ordinal)
 	} else if hasProducer && m.puts > putsBefore {
-		// At least one queue has stored the message, so a retry will be a duplicate.
 		m.producers.remember(op, m.current.now)
 	}
 }
@@ -107,7 +115,9 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	fx.notePut(q.id, l.Last, op)
 }
 
-// putAt adds a message to a queue under the given id.
+// putAt adds a message to a queue under the given id, and records what the queue's features need to know of it. put
+// passes the next id of the message's level, and enqueueRelocated may pass the id that the message had in its former
+// group.
 func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
 	// The field place packs the entry's index with a delivery count of 16 bits.
 	q.putRecord(id, record{place: m.current.index<<16 | deliveries, offset: op.Offset, size: op.Size})

@@ -13,6 +13,17 @@ import (
 //
 // A content is a message's header and body. A large content normally gets a reservation: room for its announced size
 // in the budget Incoming.
+//
+// For example, a client has announced a body of 1024 KiB, and has got a reservation. 300 KiB have arrived, in a buffer
+// of 512 KiB. Then "contents" and "reserved" are 1024 KiB, "bytes" and "partial" are about 512 KiB, and "arrived" has
+// grown by 300 KiB. The reservation covers all held memory, so closeHolders spares the connection.
+//
+// Three checks read the figures, each when its budget runs short:
+//
+//	budget       check               reads             closes
+//	Unfinished   closeHolders        held, isQuiet     holders of unreserved memory: the quiet ones, then the largest
+//	Incoming     closeQuietHolders   trickledFor       clients that send almost nothing of a large content
+//	Output       closeNonReaders     writeBlockedFor   clients whose sockets block a write for quietTime
 type holding struct {
 	service *Service
 
@@ -66,11 +77,16 @@ var processStart = time.Now()
 // when part of a content arrives, and after the reader has waited for something inside this broker.
 func (h *holding) touch() { h.lastProgress.Store(int64(time.Since(processStart))) }
 
-// awaitContents waits until the budget Incoming has room for a large content, and counts the content in it. It reports
-// whether the content got a reservation, which protects its bytes from closeHolders. Only the reader may call it.
+// awaitContents counts a large content in the budget Incoming, and may first wait for room. It reports whether the
+// content got a reservation, which protects its bytes from closeHolders. Only the reader may call it.
 //
-// A connection that is already receiving a large content doesn't wait. The pieces of the two contents may be
-// interleaved, so a waiting reader could never finish the first content and free its memory.
+//	Incoming has room   the connection is receiving another large content   waits   reserved
+//	yes                 either                                              no      true
+//	no                  no                                                  yes     true
+//	no                  yes                                                 no      false
+//
+// In the last case, the pieces of the two contents may be interleaved. So a waiting reader could never finish the first
+// content and free its memory.
 func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserved bool) {
 	incoming := &h.service.held.Incoming
 	// count adds the content to the budget. It ignores its argument, which says whether the budget has room. A wait
@@ -81,7 +97,6 @@ func (h *holding) awaitContents(size int, cpu *readerSlot, out *output) (reserve
 		incoming.Add(int64(size))
 	}
 	reserved = incoming.HasRoom()
-	// A further content of the same connection is counted even without room, but then has no reservation.
 	if reserved || h.contents.Load() > 0 {
 		count(reserved)
 	} else {
@@ -118,9 +133,12 @@ func (h *holding) isQuiet(now time.Duration) bool {
 	return h.partial.Load() > 0 && now-time.Duration(h.lastProgress.Load()) >= quietTime
 }
 
-// trickledFor returns for how long almost nothing of a large content has arrived. The argument "stalled" says that
-// the broker itself keeps the client from sending. That is not the client's fault, so the measurement then restarts.
-// REQUIRES: heldMemory.closing is held.
+// trickledFor returns for how long almost nothing of a large content has arrived. The measurement restarts each time
+// that the client has sent another 1/progressParts of its announced sizes, and at least leastProgress bytes. For a
+// content of 1 MiB that is 8 KiB, and for one of 64 KiB it is 4 KiB.
+//
+// The argument "stalled" says that the broker itself keeps the client from sending. That is not the client's fault, so
+// the measurement then restarts too. REQUIRES: heldMemory.closing is held.
 func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 	contents := h.contents.Load()
 	least := max(leastProgress, uint64(contents)/progressParts)
@@ -130,8 +148,10 @@ func (h *holding) trickledFor(now time.Time, stalled bool) time.Duration {
 func (h *holding) beginWrite() { h.writeSteps.Add(1) }
 func (h *holding) endWrite()   { h.writeSteps.Add(1) }
 
-// writeBlockedFor returns for how long the current write to the socket has been blocked, or 0. The time counts from
-// the first call of writeBlockedFor that saw this write.
+// writeBlockedFor returns for how long the current write to the socket has been blocked, or 0. The writer only counts
+// its steps: writeSteps is 1 during its first write, 2 after it, and 3 during the second. If two calls see the same odd
+// value, one write has lasted from the first call to the second. So the time counts from the first call
+// of writeBlockedFor that saw this write.
 func (h *holding) writeBlockedFor(now time.Time) time.Duration {
 	steps := h.writeSteps.Load()
 	return h.writes.sinceGrowth(steps, 1, now, steps%2 == 1)

@@ -43,26 +43,32 @@ func (p *producers) takeUnrefreshed() bool {
 // appendProducer appends an op with the producer's name and sequence number for the next publish to
 // target t. It appends nothing unless the producer is idempotent.
 //
-// In a publish to several queues, the name may get a suffix. The suffix protects a retry from being dropped after a
-// relocation. A group keeps one record of sequence numbers per producer name, shared by all its queues. Suppose that
-// group A stored a publish and group B did not, so the client retries it. Meanwhile, B's queue is relocated to A, which
-// is called an arrival. A knows the sequence number, and would drop the retry, although the arrived queue lacks the
-// message. So the suffix changes with each arrival, and A takes the retry for a new publish. The queues that already
-// have the message may then get it twice. (A name for each set of queues would also work, but a topic exchange could
-// then need a new producer for each message.)
+// A group keeps one record of sequence numbers per producer name, shared by all its queues, and drops a publish whose
+// number it knows. So a retry under another name counts as new. That is useful if one of the queues may have missed the
+// first attempt. For this purpose, the name may get a suffix (appendArrivalName). The producer "p" publishes as:
+//
+//	queues on disk in the route   t.Arrival   publisher                    name
+//	at most one                   any         any                          p
+//	several                       0           an ordinary client           p
+//	several                       0           a link or an MQTT client     p, with the suffix 0
+//	several                       7           any                          p, with the suffix 7
+//
+// The reasons for the last three rows:
+//
+//   - An ordinary client has the same name as in a publish to one queue. So its retry is recognized even if a new
+//     binding has added a second queue, or if the broker was upgraded.
+//   - A link's retry may come days later, when only one of the queues is still bound. That queue may have missed the
+//     first attempt, so the group must not drop the retry. It doesn't, because the retry has no suffix. For an MQTT
+//     client, each queue recognizes the retries under any name: see isTracked.
+//   - t.Arrival rises when one of t's queues is relocated to t's group, which is called an arrival. Suppose that group
+//     A stored a publish and group B did not, so the client retries it. Meanwhile, B's queue is relocated to A. Under
+//     the same name, A would drop the retry, although the arrived queue lacks the message. With the new suffix, A
+//     stores it, and the queues that already have the message may get it twice. (A name for each set of queues would
+//     also work, but a topic exchange could then need a new producer for each message.)
 //
 // Only a relocation below the format level topology.HoldEpochLevel counts as an arrival here. From that level on, the
 // group itself knows which queues have a publish: see producer_epochs.go in package queue. The suffix is used at every
 // level all the same, so that a producer's name doesn't change when the level rises.
-//
-// If none of t's queues has had an arrival, the name in a publish to several queues depends on the publisher:
-//
-//   - An ordinary client gets no suffix. So it has the same name as in a publish to one queue, and its retry is
-//     recognized even if a new binding has added a second queue, or if the broker was upgraded.
-//   - A link gets the suffix 0. Its retry may come days later, when only one of the queues is still bound. That queue
-//     may have missed the first attempt, so the group must not drop the retry. It doesn't, because a publish to one
-//     queue has no suffix, and so has another name than the first attempt.
-//   - An MQTT client gets the suffix 0. Each queue recognizes its retries under any name: see isTracked.
 func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *routing.Route, t *routing.Target) []byte {
 	if o.Sequence == 0 {
 		return ops
@@ -80,7 +86,6 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}
-	// The name gets its suffix only if the publish goes to several queues that can be relocated.
 	if r.Movable > 1 && (t.Arrival != 0 || p.isTracked(o) || queueargs.IsLinkProducer(o.Producer)) {
 		var name [queueargs.MaxProducer]byte
 		return queue.AppendProducerSequence(ops, p.client.vhost, user, appendArrivalName(name[:0], o.Producer, t.Arrival), o.Sequence)
@@ -143,8 +148,10 @@ func keepSmall(kept *[]byte, properties []byte) []byte {
 // routing.Verifier asks this before a publish is submitted with a route that may be outdated. If that route lacks a
 // new queue, the publish fails, and the client retries it. But a group usually remembers a sequence number once for all
 // its queues, so it would drop the retry as a duplicate, also for the new queue. The op queue.ForEachQueue makes each
-// queue remember the number instead. That works for up to queue.MaxQueueWindows queues of a group. It doesn't work for
-// links and MQTT, which have other records.
+// queue remember the number instead. The result is false in two cases, and the publish then waits for a verified route:
+//
+//   - The publish has a link's checksum, or is an MQTT client's. Those have other records.
+//   - One of its groups would need such a record for too many queues: see recordedQueues.
 func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routing.Route) bool {
 	if p.isTracked(o) || o.Checksum != 0 {
 		return false
@@ -158,7 +165,9 @@ func (p *producers) MayRecordForEachQueue(o *queueargs.PublishOptions, r *routin
 }
 
 // recordedQueues lists the queues of one group that remember the sequence numbers of a connection's producers
-// themselves.
+// themselves. Each such record costs the group memory and time, so the list has room for only queue.MaxQueueWindows
+// (16) queues. Once it is full, publishes to those 16 are still admitted. A publish to a 17th queue is not, until the
+// list starts over.
 type recordedQueues struct {
 	queues    []entry.QueueID
 	publishes int // the calls of admit since the list was emptied

@@ -7,6 +7,19 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
+// The broker answers a client's message of QoS 1 or 2 once the queues have confirmed or nacked it. MQTT demands the
+// answers in the order of the messages. So an answer takes these steps:
+//
+//  1. connection.route adds it to answers.due when it publishes the message.
+//  2. appendAnswers takes it out once its own message and all earlier ones have a result, and normally sends it.
+//  3. If it refuses a message with RETAIN, it waits in answers.held, and so do all later answers. The topology has
+//     already stored that message as its topic's retained message. To "withdraw" the message is to undo that, which
+//     must come first, so that the client never finds a refused message retained.
+//  4. connection.finishTicket finds such messages (refusedOf), withdraws them, and sends the answers (appendHeld).
+//
+// For example, a client sends the messages 1, 2 and 3, and a full queue refuses 2, which has RETAIN. The answer to 1 is
+// sent in step 2. The answers to 2 and 3 are held, and follow once message 2 is withdrawn.
+
 // answer is a PUBACK or a PUBREC.
 type answer struct {
 	sequence uint64 // the message's number at QoS 2 in a persistent session, and otherwise 0
@@ -16,12 +29,10 @@ type answer struct {
 	reason   mqtt.Reason
 }
 
-// needsWithdrawal reports whether the answer refuses a message with RETAIN. The topology has already stored it as
-// its topic's retained message. To withdraw the message is to undo that, which must precede the answer.
+// needsWithdrawal reports whether the answer refuses a message with RETAIN.
 func (a answer) needsWithdrawal() bool { return a.retained > 0 && a.reason == errNotStored.Reason }
 
-// answers holds each answer until its message has a confirm, and all earlier messages have their answers.
-// MQTT demands that order. It is safe for concurrent use.
+// answers holds the answers that can't be sent yet. It is safe for concurrent use.
 type answers struct {
 	due transport.Unconfirmed[answer]
 
@@ -35,9 +46,15 @@ type answers struct {
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
 // appendAnswers notes that the queues have confirmed the publish with this tag (isConfirm), or have nacked it. With
-// "multiple", that holds for all earlier publishes too. An answer's turn comes once its own message and all earlier
-// ones have such a result. TakeInOrder passes those answers to the callback, oldest first, each with its own result.
-// The callback appends the answer to dst, or adds it to s.held if it must wait for a withdrawal.
+// "multiple", that holds for all earlier publishes too. It then handles each answer whose turn has come, oldest first,
+// by the result of that answer's own message:
+//
+//	the message is               its answer
+//	stored                       stays as it is
+//	not stored, and mayRefuse    gets the reason QuotaExceeded
+//	not stored otherwise         is never sent, nor is any later one; the connection ends
+//
+// In the first two cases, the answer is appended to dst, or to s.held if it must wait for a withdrawal.
 func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple, isConfirm bool) []byte {
 	if c.State() != messaging.Running {
 		return dst
@@ -52,9 +69,8 @@ func (c *connection) appendAnswers(dst []byte, ch *channel, tag uint64, multiple
 		case c.mayRefuse(ch, a):
 			a.reason = errNotStored.Reason
 		default:
-			// The message is not stored, and no answer may say so. End the connection, and leave the answer in s.due.
-			// Otherwise answerRepeated would take the message for answered, and could acknowledge a repeat of it
-			// before the connection has ended.
+			// Returning false leaves the answer in s.due. Otherwise answerRepeated would take the message for answered,
+			// and could acknowledge a repeat of it before the connection has ended.
 			s.broken = true
 			go c.fail(errNotStored)
 			return false
@@ -93,7 +109,8 @@ func (c *connection) answerRepeated(a answer) {
 	}
 }
 
-// takeStored returns the sequence numbers that were answered since its last call.
+// takeStored returns the sequence numbers that were answered since its last call. appendFlights marks those messages as
+// stored before it saves the session's flights, so that a repeat of one gets only its answer, and is not published.
 func (s *answers) takeStored() (sequences []uint64) {
 	s.due.WithLock(func() {
 		sequences = s.stored

@@ -15,6 +15,16 @@ import (
 //
 // A session is "suspended" when a message to or from its Client may have been lost. If it doesn't resume in time, it
 // is "dismissed": it ends, and its unacked messages are requeued.
+//
+// Each Session value, even the first one, goes through these states (sessionState):
+//
+//  1. "resuming", from MsgHello on. The Client reports its consumers and unacked messages, and resubmits its pending
+//     submissions. serve handles each Message at once, unless it is a claim that must wait: see mustAwaitOthers.
+//  2. "applying", from MsgResumed on, which ends the report. The session waits until the resubmissions are applied.
+//  3. "contesting", only if claims wait. It lasts until all other awaited sessions are ready or contesting too.
+//  4. "ready". finishResume has served the claims, and has told the Client which messages its channels have lost.
+//
+// In the states 2 and 3, Server.Receive keeps new Messages in the backlog, and finishResume serves them last.
 type Session struct {
 	server *Server
 	broker string
@@ -36,8 +46,7 @@ type Session struct {
 	greeting uint64     // the number of the Client's MsgHello; repeated in the answer to MsgResumed
 	backlog  []*Message // messages received in the states "applying" and "contesting"
 	// claims holds the Messages that must wait until the other sessions have resumed: see mustAwaitOthers. The first
-	// of them is a claim, which reports a consumer or unacked messages that an earlier leader may have taken from
-	// this session. All later Messages for the Handler are queued behind it, to keep their order.
+	// of them is a claim. All later Messages for the Handler are queued behind it, to keep their order.
 	claims []*Message
 	// refused holds the answers to refused claims. They are sent when the session is ready.
 	refused []*Message
@@ -142,7 +151,14 @@ func (s *Session) serve(m *Message) {
 }
 
 // finishResume makes a session ready once its resubmissions, including acks, are applied. If by then
-// the Client has neither settled nor reported a delivery, that delivery never reached the Client.
+// the Client has neither settled nor reported a delivery, that delivery never reached the Client. The steps are:
+//
+//  1. It serves the waiting claims. If other sessions have yet to resume, it returns instead, and Server.AfterRound
+//     calls it again when they have.
+//  2. It sends the refusals of claims, and then MsgResumed. So when the Client gets MsgResumed, it knows which messages
+//     its channels still own.
+//  3. It tells the Handler, and ends the leader's wait for this broker.
+//  4. It serves the backlog.
 func (s *Session) finishResume() {
 	if !s.Served() {
 		return
@@ -151,8 +167,8 @@ func (s *Session) finishResume() {
 	if len(s.claims) > 0 {
 		s.state = contesting
 		if !srv.othersResumed() {
-			// Server.AfterRound calls finishResume again when the others have resumed. Deliveries must wait until
-			// then, so await the Client's broker too. It is not yet awaited if it was unreachable at the election.
+			// Deliveries must wait until the claims are served, so await the Client's broker too. It is not yet awaited
+			// if it was unreachable at the election.
 			srv.recovery.awaited[s.broker] = true
 			return
 		}
@@ -176,11 +192,17 @@ func (s *Session) finishResume() {
 	}
 }
 
-// mustAwaitOthers reports whether m must wait until the other sessions have resumed. That is the case if an earlier
-// leader dismissed this session and may have delivered the session's unacked messages to other consumers. Those
-// consumers must first report the messages, or resubmit their acks for them, so that this session doesn't get them
-// back. The MsgAttach of each of the session's old consumers waits too, because another consumer may have had
-// exclusive use of their queue since.
+// mustAwaitOthers reports whether m must wait until the other sessions have resumed. A "claim" is a Message in which a
+// resuming session reports unacked messages or an old consumer. It waits if an earlier leader may have dismissed this
+// session (Handler.MayBeReassigned). For example:
+//
+//  1. A consumer at broker b1 holds message 5, and b1 is paused.
+//  2. The leader dismisses b1's session, and delivers message 5 to a consumer at b2.
+//  3. A new leader is elected, and b1 wakes up. Both brokers report message 5.
+//
+// b1 must not get the message back, even if its report comes first. So its claim waits until b2 has reported the
+// message, or has resubmitted an ack for it. The claim is then refused. The MsgAttach of each of b1's old consumers
+// waits too, because another consumer may have had exclusive use of its queue since.
 func (s *Session) mustAwaitOthers(m *Message) bool {
 	// m.Ranges names messages that the session holds. A MsgAttach without a call number reports an old consumer.
 	claims := len(m.Ranges) > 0 || (m.Kind == MsgAttach && m.Call == 0)

@@ -47,6 +47,14 @@ const (
 )
 
 // autoDelete owns the auto-delete queues that have lost their last consumer, and decides when they end.
+//
+// Each deletion goes through a timer in the field "unconsumed":
+//
+//  1. consumerGone starts the timer. It is due at once if the client has left by choice (endNow), and otherwise after
+//     consumerWait (awaitConsumer). A new leader, and a group that creates or configures the queue, use watchQueue.
+//  2. noteConsumer removes the timer if a new consumer comes.
+//  3. deleteUnconsumed proposes the deletion once the timer is due, and mayEnd allows it.
+//  4. When the group has deleted the queue, Metadata.LastConsumerGone removes it from the topology.
 type autoDelete struct {
 	replica     *replica.Replica
 	recorder    *counting.Recorder
@@ -82,9 +90,16 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 	}
 }
 
-// hasLeft reports whether a consumer has ended by its client's choice. The consumer of a shovel or a federation link
-// never counts, because a link replaces its consumer when it changes its broker. The result is also false during a
-// recovery, a relocation or a broker's absence, because the leader may not know all other consumers then.
+// hasLeft reports whether a queue's last consumer has ended by its client's choice, so that the queue can go at once.
+// The result is false in each of these cases:
+//
+//   - The leader may not know all other consumers: it still recovers after its election, the queue is being relocated,
+//     or an absent broker may have a consumer of the queue.
+//   - The consumer has ended notByClient.
+//   - The consumer is a carrier, or belongs to a shovel or a federation link. A link replaces its consumer when it
+//     changes its broker.
+//   - The consumer has ended before c.graceEnd. noteConsumer sets that time resumeGrace ahead for a consumer that a
+//     resuming session reports. expectReconnects sets it consumerWait ahead if other consumers may come back.
 func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
 	if !a.sessions.isRecovered() || !a.relocations.isAtRest(c.Queue) || a.absence.missesConsumer(c.Queue) {
 		return false
@@ -186,8 +201,18 @@ func (a *autoDelete) mayEnd(id entry.QueueID) bool {
 	return a.relocations.isAtRest(id)
 }
 
-// consumerGone records that a queue lost a consumer. An auto-delete queue that lost its last
-// consumer is deleted before the callback is called, unless it waits for a new one.
+// consumerGone records that a queue lost a consumer. If that was its last one, the first of these cases decides what
+// happens, and when the callback runs:
+//
+//	Settings.AutoDelete   condition      action                                   done runs
+//	false                 leavesOrphan   postpones LastConsumerGone               at once
+//	false                 otherwise      calls LastConsumerGone                   after that call's work
+//	true                  hasLeft        deletes the queue (endNow)               after that, or after leaveTimeout
+//	true                  otherwise      awaits a new consumer (awaitConsumer)    at once
+//
+// The first two rows exist for in-memory auto-delete queues, which only the topology can recognize. For other queues,
+// LastConsumerGone deletes nothing. An "orphan" is an in-memory queue that may still have a consumer at an unreachable
+// broker.
 func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
 	a.ttl.used(c.Queue)
 	a.recorder.Changes.Note(c.Queue)
@@ -195,9 +220,6 @@ func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
 	switch {
 	case !there || a.replica.Dispatcher.Consumers(c.Queue) > 0 || a.replica.Loop.Err() != nil:
 		done()
-	// In this case and the next, the queue may be an in-memory auto-delete queue, which only the topology can
-	// recognize. If an unreachable broker may still have a consumer, the queue is an "orphan", and the call of
-	// LastConsumerGone is postponed.
 	case !info.Settings.AutoDelete && a.absence.leavesOrphan(c.Queue):
 		a.absence.addOrphan(c.Queue)
 		done()

@@ -31,29 +31,33 @@ func (r *Rejections) Follow() { r.late = nil }
 // callback as soon as their deaths are in the log. After the callback, this group delivers none of the messages
 // again.
 //
-// The channel may no longer hold a message. Its gateway repeats the request when it resumes its session, and the
-// leader may have dismissed that session and requeued the message meanwhile. Such a rejection is "late". It takes
-// the message from whichever channel holds it now.
+// Normally the channel holds all the messages, and they become one job of the Tracker. But its gateway repeats the
+// request when it resumes its session, and the leader may have dismissed that session and requeued a message meanwhile.
+// Such a rejection is "late", and takes the message wherever it is. For example, a channel rejects the messages 1 to 4,
+// but holds only 2. Another channel holds 1, message 3 is being moved, and this broker doesn't find 4.
+//
+//  1. Reject takes 2 from the channel, and 1 from the other channel. They become one job, in the request's order.
+//  2. It confirms that this broker still leads. A broker that has lost the lead without knowing it may lack messages
+//     that a relocation has since brought from another group. So only then is it sure that 4 is gone.
+//  3. rejectLate looks again, in each round, until 3 has left the queue, or has come back and can be taken.
+//  4. The callback waits for the queue's jobs, as for any rejection.
 func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func()) {
 	q, ranges := m.Queue, m.Ranges
-	// held lists the messages that the channel still had. If it had all of them, the rejection is not late.
 	held := r.replica.Dispatcher.Reject(m.Channel, q, ranges)
 	if len(held) > 0 && entry.Count(held) == entry.Count(ranges) {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, held)
 		r.tracker.answerLater(q, from.IfServed(done))
 		return
 	}
-	// Take the other messages too. Any that can't be taken yet are left to rejectLate below.
 	late, _ := r.replica.Dispatcher.RejectLate(q, ranges)
 	if taken := inOrderOf(ranges, slices.Concat(held, late)); len(taken) > 0 {
 		r.tracker.deadLetter(q, queue.Rejected, m.Channel, taken)
 	}
-	// This broker may have lost the lead without knowing it, and so may lack messages that a relocation has since
-	// brought from another group. They would seem to be gone. So confirm leadership, and then look again.
 	from.AfterReadIndex(func() { r.rejectLate(from, q, ranges, done) })
 }
 
-// inOrderOf sorts the taken messages as the request lists them, so that they die in the order of their rejections.
+// inOrderOf sorts the taken messages as the request lists them, so that they die in the order of their rejections. For
+// the request 7, 3, 5 and the taken messages 3 and 7, it returns 7, 3.
 func inOrderOf(request, taken []entry.Range) (sorted []entry.Range) {
 	var left idset.Set
 	for _, r := range taken {
@@ -94,14 +98,19 @@ func (r *Rejections) RepeatLate() {
 	}
 }
 
-// HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection. A job that
-// has to wait, for example for memory, stops counting as one when its deaths are logged, because no later leader
-// delivers those messages again.
+// HasRejections reports whether a queue has an unfinished job that still counts as a channel's rejection. A later
+// leader would deliver such messages again, if their deaths don't reach the log. So a leader that removes a session
+// from the log calls HasRejections, and marks such a queue's messages as redelivered.
+//
+// A job that has to wait, for example for memory, stops counting as a rejection when its deaths are logged, because no
+// later leader delivers those messages again.
 func (d *Tracker) HasRejections(q entry.QueueID) bool {
 	return slices.ContainsFunc(d.jobsOf(q), func(j *deadLetterJob) bool { return j.channel != 0 })
 }
 
-// SubtractRejected removes from ids the messages of a channel's unfinished rejections.
+// SubtractRejected removes from ids the messages of a channel's unfinished rejections. When a resuming channel reports
+// such messages as unacked, the dispatcher refuses them. They still belong to the channel, so the leader must not tell
+// it that it has lost them.
 func (d *Tracker) SubtractRejected(ids *idset.Set, q entry.QueueID, channel queue.ChannelID) {
 	for _, j := range d.jobsOf(q) {
 		if j.channel == channel {
