@@ -76,17 +76,21 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 	return results
 }
 
-// complete takes a submission's outcome, on the group's goroutine. Usually it answers at once. But two steps may have
-// to come first: sending acks on to the new group of a relocated queue, and checking that the publishes' routes were
-// current. Those steps wait for other brokers, so they get a goroutine of their own.
+// complete takes a submission's outcome, on the group's goroutine. Usually it calls answer at once, and it always does
+// after an error. Otherwise up to three steps come first. They wait for other brokers, so they get a goroutine of
+// their own. The first step that fails makes the whole submission fail.
+//
+//  1. forwardAcks, if the submission has acks for a relocated queue. The queue's new group may have those messages
+//     too, so it must store the acks as well.
+//  2. CheckNames, if a publish has named its queue (through the default exchange), and a queue has turned out to be
+//     gone. A new queue may have that name by now, and the message would be meant for that queue.
+//  3. CheckAhead, if publishes were routed before this broker had the proof that its topology is up to date, and that
+//     proof is still pending or has failed. Such a route may lack a queue.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
-	// o.Gone says that the group was lost with all its queues. If a publish through the default exchange has named a
-	// queue that is gone, a new queue may have that name by now, and the message would be meant for that queue.
-	// CheckNames must rule that out before the confirm.
+	// o.Gone says that the group was lost with all its queues.
 	lacksQueue := o.Gone || slices.ContainsFunc(o.Ops, foundNoQueue)
 	checksNames := lacksQueue && s.unproved.HasNames()
-	// Answer at once after an error, or if none of the goroutine's steps is needed.
 	if o.Err != nil || (!checksNames && len(s.relocated) == 0 && s.unproved.IsProved()) {
 		s.answer(o)
 		return
@@ -107,15 +111,30 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}(o.Clone()) // The outcome's slices are valid only until complete returns.
 }
 
-// answer confirms the publishes of a submission, and nacks those that the group refused.
+// answer turns the outcome into confirms and nacks, and into a transaction's result. o.Err concerns the whole
+// submission. o.Ops lists only the ops that have something to report. A publish gets this answer:
+//
+//	outcome                                            answer
+//	o.Err is set                                       nack, like all publishes of the submission
+//	a queue has refused it (see isRefusal)             nack
+//	all its queues are deleted, and it is mandatory    nack, because it is too late to return the message
+//	all its queues are deleted, and it is not          confirm, like any message without a route
+//	it is stored                                       confirm
+//
+// A publish to several groups is answered after its last group, and is nacked if any group's outcome demands it.
+//
+// For example, s.confirms holds the range of tags 1-5, and a full queue refuses tag 3. splitRefused then makes the
+// ranges 1-2, 3 and 4-5, and marks the second as refused.
+//
+// A transaction fails with o.Err, or with errRefused if one of its publishes is refused. If s.needsQueue is set, a
+// publish whose queues are deleted counts as refused too.
 func (s *submission) answer(o raftgroup.Outcome) {
 	from := s.buffer.submitter
 	err := o.Err // Unlike o.Err, it also reports the refusal of a single publish.
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}
-	// refuseOrphans marks a mandatory publish as refused if all its queues are deleted. It is too late to return the
-	// message, and a confirm without a return would say that a queue has it.
+	// refuseOrphans marks a mandatory publish as refused if all its queues are deleted.
 	if len(o.Ops) > 0 {
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}

@@ -18,6 +18,15 @@ import (
 // writer is the second goroutine of a connection: it lets the protocol encode the deliveries in the
 // outbox, and writes all output. It also reads the message bodies, from disk if necessary, so that
 // the groups' goroutines never have to read them.
+//
+// The writer takes the outbox's content in batches. A delivery arrives as a reference to its message, and passes
+// these stages:
+//
+//  1. encode decides whether it goes out now, is skipped, or waits in heldBack. It reads the body.
+//  2. appendDelivery gives it its tag, and puts its bytes into the buffer. The list "encoded" remembers their place.
+//     Until the write, removeStale can take them out again, unless the delivery is partly written.
+//  3. flush writes the buffer to the socket, and calls written for each delivery in that list.
+//  4. credit reports the written deliveries to their groups, which may then deliver more.
 type writer struct {
 	service  *Service
 	client   *clientInfo
@@ -107,7 +116,13 @@ func (w *writer) reportCounts(isIdle bool) {
 	}
 }
 
-// write writes one batch from the outbox and gives credit for its deliveries.
+// write writes one batch from the outbox:
+//
+//  1. It borrows a buffer from a pool, so that an idle connection holds none.
+//  2. If the batch asks for it, write retries the output that had to wait: first the partly written deliveries, and
+//     then the held-back ones. Both are older than the batch.
+//  3. It encodes and writes the batch itself.
+//  4. Even after an error, it returns the buffer, frees the bodies, and gives credit for the written deliveries.
 func (w *writer) write(out *outgoing) error {
 	w.width = w.service.held.width()
 	pooled := w.width.takeBuffer()
@@ -120,7 +135,6 @@ func (w *writer) write(out *outgoing) error {
 		w.now = time.Now().UnixNano()
 	}
 	w.epoch = w.service.config.Pause.Epoch()
-	// The held-back output is older than the batch, so it goes first.
 	var err error
 	if out.RetryHeldBack {
 		err = w.writeUnfinished()
@@ -176,8 +190,20 @@ func (w *writer) writeSegments(out *outgoing) error {
 	return nil
 }
 
-// encode appends a delivery with its content. It skips deliveries to closed
-// channels, because the groups requeue those messages. It holds back stale deliveries.
+// encode appends a delivery with its content, unless the delivery must be skipped or held back. It returns nil in
+// these cases too. The steps are:
+//
+//  1. Skip the delivery if its channel or its connection is closing. The group requeues the message.
+//  2. If the delivery is from before a pause of this process (it has another epoch), the message may belong to
+//     another consumer. stillOwned finds that out. It also keeps a delivery from overtaking one that is held back for
+//     the same consumer. If it returns false, it has held the delivery back or skipped it.
+//  3. Hold the delivery back if the consumer's prefetch is used up, or if the flow control of a client that pulls
+//     allows no delivery.
+//  4. Read the content. A large message, which is one of at least w.width.write bytes, may first wait for memory. A
+//     body of that size is sent in pieces: see writer_large.go.
+//  5. If the headers are large and the memory for output is used up, wait for room, and begin again at step 1.
+//  6. For a large message, check the epoch again, because the process may have been paused since step 2. flush makes
+//     that check for the other deliveries, but can't take back a body whose first piece is written.
 func (w *writer) encode(d *delivery) error {
 	to := d.to
 	channel := to.channel
@@ -188,18 +214,14 @@ func (w *writer) encode(d *delivery) error {
 		w.encodeEnd(d)
 		return nil
 	}
-	// After a pause of this process, the message may belong to another consumer. And no delivery may overtake one
-	// that is held back for its consumer. If stillOwned returns false, it has held the delivery back or skipped it.
 	if (d.epoch != w.epoch || to.heldBack > 0) && !w.stillOwned(d) {
 		return nil
 	}
-	// The delivery also waits while the flow control of a client that pulls allows no delivery, or while the consumer's
-	// prefetch is used up.
 	if (channel.pull != nil && !channel.pull.HasRoom()) || !to.channelQueue.window.admits(channel) {
 		w.holdBack(d)
 		return nil
 	}
-	isLarge := int(d.ref.Size) >= w.width.write // A large body is sent in pieces: see writer_large.go.
+	isLarge := int(d.ref.Size) >= w.width.write
 	if isLarge {
 		if goesOn, err := w.prepareBody(d); !goesOn || !channel.IsOpen() {
 			return err
@@ -219,8 +241,7 @@ func (w *writer) encode(d *delivery) error {
 		return w.encode(d) // The wait has freed the content, so start over.
 	}
 	if isLarge || len(content.Body) >= w.width.write {
-		// A large body is written immediately and can't be held back later, so check one last time whether the delivery
-		// is stale. flush is called because it updates w.epoch. After prepareBody, it has nothing to write.
+		// Step 6. flush is called because it updates w.epoch. After prepareBody, it has nothing to write.
 		if err := w.flush(); err != nil {
 			return err
 		}
@@ -303,10 +324,17 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	return content, err
 }
 
-// unreadable handles a message whose body can't be read. If the log doesn't have the message, or the queue is in
-// memory, the queue is taken to be deleted, and the message is skipped. Any other error means that this broker
-// lags, is partitioned, or has a damaged disk. The writer then logs the error, reports it to the client and closes the
-// connection, so that the message is requeued. A stream's message is never skipped: any error closes the connection.
+// unreadable handles a message whose body can't be read. The first matching row applies:
+//
+//	queue       error                cause                            action
+//	a stream    any                                                   close the connection
+//	on disk     ErrBodyUnavailable   this broker lags or is cut off   close it, and advise another broker
+//	on disk     not ErrNotFound      for example, a damaged disk      close it with an internal error
+//	on disk     ErrNotFound          the queue counts as deleted      skip the message; a Get is answered "empty"
+//	in memory   any                  the same                         the same
+//
+// Closing the connection makes a queue requeue the message. The result is always nil, because an error would make the
+// writer drop its remaining output, including the close that tells the client the reason.
 func (w *writer) unreadable(d *delivery, err error) error {
 	q := d.to.queue
 	if d.to.stream != nil {
@@ -430,9 +458,12 @@ func (w *writer) list(to *consumer) {
 	}
 }
 
-// credit reports written deliveries to the groups. For a consumer with acks, it defers the report until the unreported
-// deliveries reach a quarter of maxUnwritten. For a no-ack consumer it reports at once, because the report settles the
-// messages. The credit of a consumer that pulls depends on its client's requests, so afterPull decides on it.
+// credit reports written deliveries to the groups. A group stops delivering to a consumer that has maxUnwritten
+// unreported deliveries. The time of the report depends on the consumer:
+//
+//   - One that pulls: afterPull decides, because the credit depends on the client's requests.
+//   - No-ack: at once, because the report also settles the messages.
+//   - Any other: once a quarter of maxUnwritten is unreported. With a limit of 512, one report covers 128 or more.
 func (w *writer) credit() {
 	for i, to := range w.credited {
 		w.credited[i] = nil

@@ -10,11 +10,25 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// grants holds what a remote backend has allowed a connection. Owned by the connection's reader goroutine.
+// grants caches what a remote backend has allowed a connection. Owned by the connection's reader goroutine.
+//
+// A check runs under the topology's lock, so it can't wait for the backend. Checker.FirstRefusal therefore calls age
+// once, and then repeats these steps until it has a result:
+//
+//  1. With the lock, check looks the right up. Without a fresh answer, it notes the question, and returns errMustAsk.
+//  2. Without the lock, ask puts that question to the backend.
+//  3. allow caches a permission, and step 1 runs again. deny removes the right, and the refusal is the result.
+//
+// Each right is in one of three states:
+//
+//	given[q]   state     the client waits for the backend   if the backend is unavailable
+//	absent     unknown   until the request ends             the client is refused
+//	true       fresh     not at all                         the right holds
+//	false      old       at most recheckTime                the right holds, and counts as fresh again
+//
+// Refusals are not cached.
 type grants struct {
-	// The map "given" has a key for each granted right. The value is true while the answer is fresh, and false once
-	// the backend must be asked again. All answers age together, when grants.until has passed. An old answer still
-	// holds while the backend is unavailable.
+	// The map "given" has a key for each granted right. All answers become old together, when grants.until has passed.
 	given map[login.Question]bool
 	until time.Time // zero while nothing is fresh
 	// wanted is the question for which check has last returned errMustAsk.
@@ -73,8 +87,16 @@ func (g *grants) forget() { clear(g.given) }
 // recheckTime is how long a client waits for the backend to confirm a right that it already had.
 const recheckTime = 200 * time.Millisecond
 
-// recheck asks for a right again. The client keeps the right unless the backend refuses it. A slow backend
-// must not stall the client, so a late refusal takes effect through grants.revoked.
+// recheck asks again for a right whose answer is old. The client keeps the right unless the backend refuses it. A slow
+// backend must not stall the client, so a goroutine asks, and recheck waits for it only briefly:
+//
+//	earlier questions still unanswered   recheck
+//	none                                 waits up to recheckTime
+//	some: the backend is slow            asks, but doesn't wait
+//	maxPermits: the backend hangs        doesn't ask
+//
+// A refusal that comes after the wait sets g.revoked. The next call of age then drops all answers, so each right
+// is unknown again, and the client must wait for the backend's answer.
 func (g *grants) recheck(id *login.Identity, q login.Question) *amqp.Error {
 	if g.asking.Load() >= maxPermits { // The backend hangs, so another goroutine would only wait too.
 		return nil

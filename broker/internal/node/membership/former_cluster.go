@@ -15,10 +15,20 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A founder that has lost its data doesn't know the brokers that joined later, so it can't dial them. It might then
-// found a second cluster, although those brokers still have the data. But those brokers keep dialing the founder.
-// So an empty broker listens for Founding.Delay before it founds a cluster, and surveys all brokers that have
-// connected.
+// A founder is a broker in the list with which a cluster began. If it loses its data, it doesn't know the brokers that
+// joined later, so it can't dial them. Suppose that X founded a cluster alone, Y and Z joined, and X restarts with an
+// empty disk. Its list names only itself, so X would found a second cluster, although Y and Z still have the data.
+//
+// But Y and Z keep dialing X. So an empty broker listens for Founding.Delay before it founds a cluster, and surveys
+// all brokers that have connected: it asks each for its standing, which says whether it has a cluster. The answers add
+// up to a sighting, which decides how the broker goes on:
+//
+//	sighting               meaning                                      the empty broker
+//	zero                   no cluster was seen                          may found one after the delay
+//	only a witness         a cluster exists                             founds none, and waits
+//	witness and founders   it knows this name with another directory    asks to return as a replacement: awaitReturn
+//
+// Member.Found listens in this way if the broker's list names other brokers too. Otherwise AwaitFormerCluster does.
 
 // listenInterval is the pause between two surveys of the connected brokers.
 const listenInterval = 250 * time.Millisecond
@@ -94,7 +104,9 @@ func (l *Endpoint) listen(ctx context.Context, f Founding, ask connectedAsker) (
 	}
 }
 
-// sighting returns what a connected broker's answer proves to the empty broker with the given settings.
+// sighting returns what a connected broker's answer s proves to the empty broker with the given settings. In the
+// comments below, "this broker" is the empty one. A broker is "listed" if this broker's own list of founders has it.
+// Only an unlisted broker with data proves a former cluster by itself.
 func (s *standing) sighting(config backbone.Config) sighting {
 	_, isListed := config.Peers[s.Name]
 	hasOtherList := !slices.Equal(s.Founders, slices.Sorted(maps.Keys(config.Peers)))

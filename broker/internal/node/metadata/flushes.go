@@ -17,8 +17,16 @@ import (
 // Flushes owns this broker's waits for publishes that were routed before a change of the topology.
 //
 // When a relocation begins, publishes may still be in flight to the queue's old group. That group must not seal the
-// queue before they arrive. So each broker waits for its own publishes, and then tells the others. That is a flush.
-// Package grouping describes the whole relocation.
+// queue before they arrive. So each broker waits for its own publishes, and then tells the others. That is a flush:
+//
+//  1. The broker applies the topology's entry with the relocation's step. start lists the entry's index as unflushed.
+//  2. The local connections submit the publishes that they have already routed.
+//  3. flush waits until the groups have stored those submissions.
+//  4. start takes the index off the list, and the broker announces how far it has flushed (flushedUpTo).
+//
+// The Relocator waits for all brokers' announcements before it seals the queue (awaitEverywhere). The old group's
+// leader checks them before it drops the queue (CheckFlushed). Package grouping describes the whole relocation.
+// Histories uses the same steps for a new binding, with its own wait in step 3.
 type Flushes struct {
 	base.Runtime
 	loop     *raftgroup.Loop
@@ -64,6 +72,9 @@ func (f *Flushes) start(index uint64, flush func(count uint64)) {
 
 // flushedUpTo returns the highest applied index up to which all flushes have ended. If a queue was relocated at or
 // before that index, no publish from this broker is still in flight to the queue's old group.
+//
+// Flushes may end in any order, so only the oldest running one counts. If entry 20 is applied, and the flushes for the
+// entries 12 and 17 are running, the result is 11. It stays 11 if the flush for 17 ends first.
 func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 	if len(f.unflushed) > 0 {
 		return f.unflushed[0] - 1
@@ -73,15 +84,21 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 
 // flush waits until local clients' publishes to the relocated queues have reached the old groups.
 //
-// q.Before and q.Now are a queue's records before and after one step of its relocation. A record's Next is the
-// destination while the publishers wait for the change of groups, and 0 otherwise.
+// q.Before and q.Now are a queue's records before and after one step of its relocation. For a relocation from group A
+// to group B, the step decides which groups flush waits for:
+//
+//	step                            q.Now                   groups
+//	the hold: the publishers wait   {Group: A, Next: B}     A, and then B
+//	the switch                      {Group: B, Former: A}   A
+//	the end                         {Group: B}              none, because publishes keep their destination
+//
+// The wait for B matters if the queue has just come from B, and is going back. The earlier relocation may still be
+// carrying messages from B to A. It enqueues each in A, and submits the message's removal from B only once A has
+// answered. The flush must cover those removals too, so it waits for A's answers before it waits for B.
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 	// This call returns once the connections have submitted the publishes that they had already routed.
 	f.observer.OnRelocated(f.Context, count, queues)
-	// Wait for the old groups first, and then for the destinations. A destination matters if a queue was relocated from
-	// A to B, and is going back: B is then the old group, and A the destination. The first relocation may still be
-	// carrying messages. It enqueues each in B, and submits the message's removal from A only once B has answered. The
-	// flush must cover those removals too, so it waits for B's answers before it waits for A.
+	// List all old groups first, and then the destinations.
 	var groups []entry.GroupID
 	for _, q := range queues {
 		if q.Now.Next != 0 || q.Now.Group != q.Before.Group { // In the other steps, publishes keep their destination.

@@ -5,8 +5,19 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Receive handles a message from a broker. It ignores messages unless they come from the current term's leader. Each
-// case unlocks mu, either itself or in the method that it calls.
+// Receive handles a message from a broker. It ignores messages unless they come from the current term's leader.
+//
+// Each resumption of the session begins with a numbered MsgHello. Only the answer to the latest one puts the Client
+// into the state "accepted". Until then, Receive handles only MsgHello and MsgNotLeader. The leader has sent any
+// other message before it got the latest MsgHello, and will repeat or requeue its deliveries. So Receive drops the
+// message. Accepting it could strand a delivery:
+//
+//  1. The leader answers a MsgGet. That answer is still in flight when the Client resumes.
+//  2. The Client repeats the call, and the leader answers again.
+//  3. If the first answer ended the call, the delivery in the second answer would reach no AMQP client.
+//
+// Receive locks mu, and each case must unlock it. The methods deliver, cancelled and turnChanged take the lock over,
+// and unlock it themselves.
 func (c *Client) Receive(from string, m *Message) {
 	c.mu.Lock()
 	if m.Term != c.mu.term || from != c.mu.leader || c.mu.err != nil {
@@ -14,12 +25,8 @@ func (c *Client) Receive(from string, m *Message) {
 		return
 	}
 	if c.mu.state != accepted && m.Kind != MsgHello && m.Kind != MsgNotLeader {
-		// The leader sent this message before it got the latest MsgHello. Drop it: the leader will repeat or requeue
-		// its deliveries. Accepting it could strand a delivery. Example: a MsgGet's answer is in flight while the
-		// Client resumes and repeats the call, so the leader answers twice. If the first answer ended the call, the
-		// delivery in the second answer would reach no AMQP client.
-		//
-		// Results of submissions remain valid. Dropping them would delay their confirms until the session resumes.
+		// Drop the message, but take its results of submissions. They remain valid, and dropping them would delay their
+		// confirms until the session resumes.
 		c.mu.Unlock()
 		c.takeResults(m.Term, m.Results)
 		return
@@ -44,8 +51,10 @@ func (c *Client) Receive(from string, m *Message) {
 		c.reassigned(m)
 		c.mu.Unlock()
 	case MsgResumed:
-		// The leader has now said which unacked messages the channels still own. If that was unknown since a pause
-		// of this process, tell the connections, which hold deliveries back meanwhile.
+		// After a pause of this process, the connections hold deliveries back, because the leader may have given those
+		// messages to other consumers. The leader lists such messages in MsgReassigned, and MsgResumed ends that list.
+		// mu.epoch counts the pauses. If this is the first complete list for that epoch, tell the connections to
+		// check their held-back deliveries again.
 		wasUnknown := !c.mu.ownerships.known(c.mu.epoch)
 		c.mu.ownerships.finish(c.mu.epoch)
 		c.mu.Unlock()
@@ -112,8 +121,13 @@ func (c *Client) answered(m *Message) *call {
 	return w
 }
 
-// deliver passes deliveries to their connections. Adjacent deliveries for the same connection are
-// passed as one batch. REQUIRES: mu held. deliver unlocks mu.
+// deliver passes deliveries to their connections, in two passes. With mu held, it records each delivery, so that a
+// resumption can report it to the leader. It then unlocks mu, and calls the connections.
+//
+// Adjacent deliveries for the same connection are passed as one batch, called a part. For example, deliveries for the
+// connections A, A, B, A make the three parts [0:2], [2:3] and [3:4].
+//
+// REQUIRES: mu held. deliver unlocks mu.
 func (c *Client) deliver(m *Message) {
 	// A part is m.Deliveries[start:end]. If its receiver is nil, those deliveries are dropped.
 	type part struct {

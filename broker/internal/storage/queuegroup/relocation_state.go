@@ -7,22 +7,29 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// The other parts learn from this file how far a queue's relocation has come. The group's log and the topology each
-// hold a part of the answer, and the local topology may lag.
+// The other parts learn from this file how far a queue's relocation has come. The answer has two sources. The topology
+// has the queue's record, whose Home names up to three groups. Each group's log has the ops that concern that group.
+// The local topology may lag behind the logs.
 //
-// In the topology, a queue's record names up to three groups, which together are its Home. Group has the queue. Next
-// is the destination, until the relocation switches the groups. Former is the old group after that switch, while it
-// still forwards messages.
+// A queue goes from group A to group B in these steps. The last column says how the methods' results change.
 //
-// In the old group's log, the queue is first sealed, and then departs. In the new group's log, it is arriving until
-// the old group's messages have come.
+//	source     step                          results
+//	topology   Home{Group: A}                in A, isAtRest is true
+//	topology   Home{Group: A, Next: B}       in A, isAtRest ends, and isMoving begins
+//	A's log    Seal: clients get nothing     in A, isSealed begins
+//	B's log    TakeOver creates the queue    in B, isArriving and carriesDelayed begin; isMoving is true
+//	topology   Home{Group: B, Former: A}     in A, isElsewhere begins
+//	A's log    Depart: the carrying begins   in A, hasDeparted and carriesDelayed begin
+//	B's log    Arrived                       in B, isArriving ends, but delayed messages may still follow
+//	topology   Home{Group: B}                in B, isAtRest begins, and isMoving ends
 
 var errSealed = errors.New("the queue is moving to another group: try again")
 
 // ErrInTransit is returned while a queue's delayed messages are on their way to another group.
 var ErrInTransit = errors.New("the queue is changing its group: try again")
 
-// isAtRest reports whether a queue is in this group, and no relocation is under way.
+// isAtRest reports whether the local topology has the queue in this group, with no relocation under way. An
+// auto-delete queue is deleted only then, because it may otherwise have consumers in another group.
 func (rel *relocations) isAtRest(id entry.QueueID) (is bool) {
 	rel.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)
@@ -31,17 +38,18 @@ func (rel *relocations) isAtRest(id entry.QueueID) (is bool) {
 	return is
 }
 
-// isMoving reports whether another group may have the queue too. It is not just the opposite of isAtRest: if the
-// local topology lacks the queue, isAtRest is false, while isMoving goes by the group's log.
+// isMoving reports whether another group may have the queue too. The timer for x-expires begins anew meanwhile.
+// isMoving is not just the opposite of isAtRest: if the local topology lacks the queue, isAtRest is false, while
+// isMoving goes by the group's log.
 func (rel *relocations) isMoving(id entry.QueueID) bool {
 	info, _ := rel.replica.State.Queue(id)
 	record := rel.replica.Record(id)
 	return info.Sealed || info.Arriving || (record != nil && record.Home() != topology.Home{Group: rel.replica.ID})
 }
 
-// isElsewhere reports whether the topology assigns the queue to another group. The local topology may lag, and still
-// name the old group of a queue that has come here. But it then names this group as the destination (the field
-// Next), so such a queue doesn't count as elsewhere.
+// isElsewhere reports whether the topology assigns the queue to another group, so that its consumers must follow it.
+// In group B, a lagging topology may still say {Group: A, Next: B} after the queue has come. So a queue whose Next is
+// this group doesn't count as elsewhere.
 func (rel *relocations) isElsewhere(id entry.QueueID) (elsewhere bool) {
 	rel.replica.Topology.View(func(s *topology.State) {
 		q := s.QueueByID(id)

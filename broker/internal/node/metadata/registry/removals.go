@@ -33,16 +33,23 @@ const (
 // maxUnregistered is the maximum number of queues that one submission removes from the topology.
 const maxUnregistered = 1000
 
-// Removals owns the queues that wait to be unregistered until the topology has a majority again.
-// There are two kinds: queues that may have been deleted in their group, and the exclusive queues
-// of closed connections.
+// Removals unregisters queues, and retries while the topology has no majority. Two kinds of work can wait: queues that
+// may have been deleted in their group, and the exclusive queues of closed connections.
 //
 // It would be simpler to submit the ops that unregister a queue once, and let the gateway keep them until the topology
 // has a leader. But by then the Reconciler may have recreated the queue, and the queue may have new messages. So each
-// attempt has a short timeout, and asks the group again whether it has the queue.
+// attempt has a short timeout, and consists of three steps:
 //
-// The ops of an attempt may still reach the topology late, so they carry a condition, called a fence. They take effect
-// only if the Reconciler has repaired no queue since the attempt began.
+//  1. Read the fence, a number in the topology that the Reconciler raises whenever it repairs queues (fence.go).
+//  2. Make sure that the group lacks the queue. If the group has it, the queue stays registered.
+//  3. Submit the ops that unregister the queue, with the fence. They may reach the topology late, but take effect
+//     only if the number is unchanged, so that the finding of step 2 still holds.
+//
+// These functions make the attempts:
+//
+//	unregister          first does only step 3, because its caller has read the fence and deleted the queue
+//	unregisterMissing   repeats all three steps for one queue, while the caller waits
+//	removeMissing       does them for many queues at once, in the background, after unregisterLater
 type Removals struct {
 	base.Runtime
 	topology Topology
@@ -171,14 +178,20 @@ func (r *Removals) finishRemovals() {
 	}
 }
 
-// tryRemovals makes one attempt and reports whether removals remain, including newly added ones.
+// tryRemovals makes one attempt at all pending removals, and reports whether any remain, including newly added ones.
+//
+//  1. It commits an empty change, which tests whether the topology has a majority, and brings the local replica up
+//     to date. Without a majority it stops, because the groups' answers would go stale.
+//  2. It takes all pending removals, so that it can work on them without the lock.
+//  3. It forgets the queues that are not registered any more.
+//  4. It passes the other queues to removeMissing, group by group. A failure skips only the rest of that group.
+//  5. It deletes the exclusive queues of the closed connections. That needs neither a question nor a fence.
+//  6. It puts back the removals that steps 4 and 5 have not finished.
 func (r *Removals) tryRemovals() bool {
-	// An empty change tests whether the topology has a majority, and brings the local replica up to date.
 	if r.tryChange(r.Context, raftgroup.TakeOps()) != nil {
-		return true // The topology is unavailable; answers from the groups would go stale.
+		return true
 	}
 	r.mu.Lock()
-	// Take all pending removals, and work on them without the lock. The unfinished ones are put back at the end.
 	queues, owners := r.queues, r.owners
 	r.queues, r.owners = make(map[entry.QueueID]*topology.Queue), make(map[string]struct{})
 	r.mu.Unlock()
@@ -221,8 +234,9 @@ func (r *Removals) tryRemovals() bool {
 	return r.running
 }
 
-// removeMissing checks the first few of the given queues, which all belong to one group, and
-// unregisters those that the group lacks. It returns the number of queues that it checked.
+// removeMissing checks the first n of the given queues, which all belong to one group, and unregisters those that the
+// group lacks. maxUnregistered and maxQueryTime limit n. Unless there is an error, the caller is done with all n
+// queues, including those that the group has.
 func (r *Removals) removeMissing(queues []*topology.Queue) (n int, err error) {
 	ctx, cancel := context.WithTimeout(r.Context, removalTimeout)
 	defer cancel()
