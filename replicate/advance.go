@@ -10,6 +10,24 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// raft does no I/O. It describes its pending work in a raft.Ready, and Advance does that work. The Ready's messages
+// have three kinds of recipients:
+//
+//	recipient                message            handled by   which
+//	another member           any                send         gives it to the Transport
+//	raft.LocalAppendThread   MsgStorageAppend   write        hands entries, term and vote to the log
+//	raft.LocalApplyThread    MsgStorageApply    apply        gives committed entries to the state machine
+//
+// Despite their names, the last two are only addresses: the owner's goroutine handles their messages too.
+//
+// Each of those two messages carries "responses": messages that may be released only when its work is done. A
+// mirror's ack for new entries is such a response. It takes this path:
+//
+//  1. write puts the responses into the queue n.writes, and calls Log.Append.
+//  2. The log reports the finished write through Config.Notify, and the owner calls Completed.
+//  3. Completed takes the responses from the queue, and deliver puts the ack into the outbox.
+//  4. The next Advance sends it.
+
 // Apply is the callback through which Advance feeds the state machine. It is called once for each
 // index after Config.Applied, in order and without a gap. The payload is empty for raft's own
 // entries (a new leader's first entry, membership changes), which still count as applied. The
@@ -31,8 +49,9 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	}
 	defer n.recoverRaft(&err)
 	n.appliedBytes = 0
-	// The outer loop repeats only in the first Advance, to handle the election at its end. The inner loop runs
-	// while raft may have new work (dirty), or Install has left a Ready unhandled (readies).
+	// The inner loop handles one Ready at a time. It runs while raft may have new work (dirty), or Install has left a
+	// Ready unhandled (readies). Handling a Ready may pass responses to raft, which can cause another Ready.
+	// The outer loop runs once, except in the first Advance, where it repeats to handle the election at its end.
 	for {
 		for n.dirty || len(n.readies) > 0 {
 			// Stop after MaxApply bytes, except during a membership change with AutoLeave. raft ends such a change by
@@ -155,8 +174,16 @@ type logWrite struct {
 	early   bool // the log may report this write before its fsync: see MarkEarly
 }
 
-// write hands a MsgStorageAppend to the log. If only the commit index changed, nothing is written.
-// The message's responses then wait only for the earlier writes.
+// write hands a MsgStorageAppend to the log. The message's content decides what its responses wait for:
+//
+//	content                   written                   the responses wait for
+//	a snapshot                by the owner: see adopt   Installed
+//	a new term or vote        with any entries          the write's fsync
+//	only entries              yes                       the write's fsync, unless the write is early (MarkEarly)
+//	only a new commit index   with a later write        the writes that are already pending, if any
+//
+// For each new entry, write also updates the Node's own picture of the log: the Ring, the sizes, the terms and the
+// landmarks.
 func (n *Node) write(m *raftpb.Message) error {
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
@@ -175,7 +202,8 @@ func (n *Node) write(m *raftpb.Message) error {
 	m.Responses = slices.DeleteFunc(m.Responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < n.hardState.Term
 	})
-	// Propose has told its callers the indexes of n.proposed entries. The log must end at the last of them.
+	// Propose has told its callers the indexes of n.proposed entries. If the log ends at 40 and n.proposed is 2, they
+	// were told 41 and 42, so this write must end at 42.
 	expected := n.storage.terms.last + n.proposed
 	entries := make([]Entry, len(m.GetEntries()))
 	for i, e := range m.GetEntries() {

@@ -26,6 +26,21 @@ const (
 // search reads a stream twice. First it goes backwards until it has matches for enough fingerprints. Then it goes
 // forwards, and collects all steps with these fingerprints. There is no index, because it would make the recording
 // of each step more expensive.
+//
+// One search returns one page of results. For example, Query.Count is 2, and these steps match the query:
+//
+//	position   500   600   700   800   900
+//	message    X     Z     X     Y     X
+//
+// The search then takes these steps:
+//
+//  1. findMatches goes backwards, and creates bundles for X and Y. Z would be a third, so it stops there, and
+//     returns 601. The page covers the positions from 601 on.
+//  2. collect goes forwards, and puts the steps of X and Y into their bundles, whether they match or not.
+//  3. matchingPaths splits each bundle into the paths of single messages. run tells their stories, newest first, and
+//     reports 601 as the Query.Before of the next page.
+//
+// The next page creates bundles for Z and X. But it shows only Z, because X's newest match, 900, is not on that page.
 type search struct {
 	Query
 	rights  rights
@@ -145,9 +160,14 @@ func (s *search) findMatches() (uint64, error) {
 	return s.From, nil
 }
 
-// collect is the second pass. It notes the gaps that a record reports, and adds the record to its bundle if the viewer
-// may see it. A viewer who may see a publish may also see its refusal. The argument "dropped" counts the steps that the
-// record's broker has dropped before this record, which is a gap too.
+// collect is the second pass, and is called for each record. It has two independent jobs:
+//
+//   - It notes the gaps that records from Query.From on report, whichever message they belong to. A mark may report
+//     one. So does any record with dropped > 0: its broker has dropped that many steps before it.
+//   - It adds a step to the bundle of its fingerprint, if there is one and the viewer may see the step. A viewer who
+//     may see a publish may also see its refusal.
+//
+// Most records serve neither job, and are skipped without being parsed.
 func (s *search) collect(position uint64, encoded []byte, dropped uint64) error {
 	fingerprint := fingerprintOf(encoded)
 	b := s.bundles[fingerprint]
@@ -177,6 +197,9 @@ func (s *search) collect(position uint64, encoded []byte, dropped uint64) error 
 
 // add appends a step. A full bundle should keep the steps on both sides of its match. So it drops its oldest steps until
 // the match is in the middle, and from then on omits the new steps.
+//
+// For example, a fingerprint has 2000 small steps, and the 1000th is the match. The bundle ends up with the 400 steps
+// from the 800th to the 1199th, and counts the other 1600 as omitted.
 func (b *bundle) add(r *record) {
 	for len(b.steps) >= maxSteps || b.bytes > maxBundleBytes {
 		b.omitted++

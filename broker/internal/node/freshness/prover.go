@@ -55,6 +55,18 @@ type View struct {
 
 // Prover makes the proofs of one broker. For each proof it asks all voters once, which is called a round.
 // Rounds are numbered, and may overlap. A Prover is safe for concurrent use.
+//
+// A proof passes three stages:
+//
+//  1. It is mu.next. Begin creates it, and returns it to all callers until its round begins. A later caller needs a
+//     new proof, because the voters may have answered before a change that this caller must see.
+//  2. It is in mu.asked. The goroutine run has begun its round, and asks the voters.
+//  3. It is complete, because a majority has vouched (Vouched), or because a refresh has ended (endRefresh).
+//
+// The flag mu.doubts switches from the voters to a refresh. It is set if a voter has a landmark that this broker has
+// not applied, if this broker has no admission, or if the oldest round has lasted for "patience". The next complete
+// proof clears it. While it is set, run keeps a refresh going, no round begins during that refresh, and Begin gives
+// new proofs no admission, so their publishes wait.
 type Prover struct {
 	config Config
 	wake   chan struct{}
@@ -111,6 +123,9 @@ func (p *Prover) Begin() *Proof {
 // Vouched takes a voter's answer. The voter vouches if this broker is admitted and has applied the voter's last
 // landmark. That also counts for all earlier rounds, because the voter has answered after they began. If the voter
 // doesn't vouch, a refresh begins.
+//
+// For example, the voters are A, B and C, and the rounds 7 and 8 are incomplete. A vouches for round 8, and then B for
+// round 7. That makes a majority for round 7, whose proof is complete. Round 8 still needs B or C.
 func (p *Prover) Vouched(answer peermsg.Vouch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -164,7 +179,12 @@ func (p *Prover) signal() {
 	}
 }
 
-// run asks the voters and begins refreshes, until the broker stops.
+// run asks the voters and begins refreshes, until the broker stops. Each pass begins the waiting proof's round if it
+// may, begins a refresh if one is needed and none is running, and then sleeps until a signal, the timer or the
+// refresh's end.
+//
+// A refresh completes only the rounds that began before it. If it begins after round 8, "covered" is 8. The callers of
+// round 9 may need a change that was committed after the refresh began.
 func (p *Prover) run() {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()

@@ -14,7 +14,17 @@ import (
 
 // The topology's member list says which brokers should have a replica of a group: the "wanted" members. The group's
 // leader changes raft's members to match, one member at a time. The order of the changes matters, because a member
-// that is removed too early may take the majority with it. nextChange lists the steps.
+// that is removed too early may take the majority with it. nextChange has the rules. A learner is a member that gets
+// the log, but doesn't vote.
+//
+// In the first example, a rebalancing moves c's replica to d. In the second, c has lost its data, and is back under
+// the new raft id c2. Such a broker is called a replacement. Its old id will never vote again, so that id goes first.
+//
+//	change      voters    learners        change       voters   learners
+//	            a b c                                  a b c
+//	add d       a b c     d               remove c     a b
+//	promote d   a b c d                   add c2       a b      c2
+//	remove c    a b d                     promote c2   a b c2
 
 const (
 	// maxLearnerLag is how many entries a learner may lack when it becomes a voter.
@@ -34,19 +44,22 @@ type proposedChange struct {
 	before replicate.Members
 }
 
-// proposeChange is called at each tick. It proposes the next membership change if this broker leads.
+// proposeChange is called at each tick. If this broker leads, it takes the next step toward the wanted members:
 //
-// After the last change it proposes an empty entry, because a member records on disk that a change is committed only
-// when it stores a later entry. Until then, a crash of all members would bring back the old membership, so a removed
-// member can't drop its replica. See replicate.Node.MembersDurable.
+//  1. It does nothing if neither the member list nor raft's members have changed since they last matched
+//     (e.stableAt). A replacement may need a change all the same, so replacements are checked separately.
+//  2. It does nothing while its last proposal may still take effect.
+//  3. If this broker is draining, it tries to pass the leadership on.
+//  4. It proposes the change that nextChange returns, if there is one.
+//  5. After the last change it proposes an empty entry, because a member records on disk that a change is committed
+//     only when it stores a later entry. Until then, a crash of all members would bring back the old membership, so a
+//     removed member can't drop its replica. See replicate.Node.MembersDurable.
+//  6. With nothing to propose, it reports a finished rebalancing, and sets e.stableAt if the members match.
 func (e *election) proposeChange(now time.Time) {
 	version := e.membershipVersion()
 	if e.node.Status().Role != replicate.Leader {
 		return
 	}
-	// Return early if neither the member list nor raft's members have changed since they last matched (e.stableAt). A
-	// replacement, which is a broker that has lost its data and is connected under a new id, may need a change
-	// although both are the same as before. So replacements are checked separately.
 	if version == e.stableAt && len(e.Peers.Replacements(now)) == 0 {
 		return
 	}
@@ -92,6 +105,9 @@ func (e *election) proposeChange(now time.Time) {
 //     leadership first. A member without a successor also waits until the leader has checked its own
 //     streams for damage (mayShrink). A voter that becomes a standby is not removed: it turns into a
 //     learner.
+//
+// The first loop over "wanted" does steps 1 and 2, the loop over the mirrors step 3, and the last loop step 4. In that
+// loop, a case without a return leaves the member as it is, and goes on to the next member.
 func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.ConfChangeType, id uint64, hasChange bool) {
 	layout, replacements := e.Layout, e.Peers.Replacements(now)
 	wanted := layout.WantedIDs(e.group)
@@ -156,9 +172,14 @@ func (e *election) nextChange(now time.Time, m replicate.Members) (kind raftpb.C
 	return 0, 0, false
 }
 
-// awaits reports whether the named broker must become a voter before the group removes a member.
-// The group never waits for a broker that is still joining the cluster. It waits for an unreachable broker only if
-// that broker is getting a new replica.
+// awaits reports whether the named, wanted broker must be a voter before the group removes a member. The first
+// matching row applies:
+//
+//	the broker                                        awaited
+//	is still joining the cluster                      no
+//	gets a new replica in the current rebalancing     yes, even if it is unreachable
+//	is this broker, or is reachable and takes part    yes
+//	any other, such as one that is down               no
 func (e *election) awaits(name string) bool {
 	layout := e.Layout
 	if layout.IsJoining(name) {
@@ -185,7 +206,9 @@ func (e *election) awaitedAreVoters(ids map[string]uint64, m replicate.Members) 
 	return true
 }
 
-// canSpare reports whether a majority of the voters is still reachable after removing id.
+// canSpare reports whether a majority of the remaining voters is reachable after removing id. For example, the voters
+// are the leader a, and b, c and d. If b is down, two of the three voters other than c are reachable, so c can go. If
+// d is down too, c must stay.
 func (e *election) canSpare(id uint64, m replicate.Members) bool {
 	if !slices.Contains(m.Voters, id) {
 		return true

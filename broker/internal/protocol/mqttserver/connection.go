@@ -93,11 +93,22 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	c.leaveSession(ctx)
 }
 
-// read handles packets, and commits their changes whenever the input has no further whole packet. It returns an
-// error only if the wait for more input fails. It reports a packet's error itself.
+// read is the reader's loop. A change of the session or of a retained message costs a commit in the topology. So
+// handle only collects such changes in c.batch, and all packets that have arrived together share one commit:
+//
+//  1. Cut the next packet from the input. Its size is 0 if the input has no whole packet.
+//  2. Call Admit, which waits while the client must not be served, for example with a PUBLISH during an alarm.
+//  3. Handle the packet, and go back to step 1.
+//  4. When the input has run out or there is an error, commit the batch. The packets before an error are valid.
+//  5. Return after an error. Otherwise wait for more input, and go back to step 1.
+//
+// Before it returns, read waits until 0 tickets are unfinished. Each batch with retained messages has a ticket, which
+// stays unfinished until those messages are answered. Their answers may still wait for the queues' confirms, and the
+// client would miss them.
+//
+// read returns an error only if the wait for more input fails. It reports the error of a packet or a commit itself.
 func (c *connection) read(ctx context.Context) error {
 	for {
-		// The size is 0 if the input has no whole packet.
 		p, size, err := mqtt.Cut(c.Unread(), c.server.maxPacket())
 		c.Take(size)
 		c.packetSize = size
@@ -115,14 +126,10 @@ func (c *connection) read(ctx context.Context) error {
 		if err == nil && size > 0 {
 			continue
 		}
-		// The input has run out, or there is an error. Commit in both cases: the packets before an error are valid.
 		if failed := c.commit(ctx); failed != nil {
 			err = failed
 		}
 		if err != nil {
-			// The connection is about to end. The answer to a message with RETAIN may still wait for the queues'
-			// confirms, and the client would miss it. Each batch with such messages has a ticket, which stays
-			// unfinished until they are answered. So wait until 0 tickets are unfinished.
 			c.tickets.await(c.Connection, 0)
 		}
 		if err == errDisconnect {
@@ -144,9 +151,11 @@ func (c *connection) isWithinPublish() bool {
 	return len(begun) > 0 && mqtt.AnnouncedKind(begun) == mqtt.KindPublish
 }
 
-// nextOf classifies a packet for Admit, which waits while the client must not be served. An alarm blocks a Message.
-// A Request is useless once the client has left. A Settlement, such as an ack, counts even then. That class includes
-// all other packets, and also the case that no whole packet has arrived.
+// nextOf classifies a packet for Admit, which treats the classes differently:
+//
+//	Message      PUBLISH                          an alarm blocks it
+//	Request      SUBSCRIBE, UNSUBSCRIBE           it is useless once the client has left
+//	Settlement   any other, or no whole packet    it counts even after the client has left, as an ack must
 func nextOf(k mqtt.Kind) transport.Next {
 	switch k {
 	case mqtt.KindPublish:
@@ -211,25 +220,34 @@ func (c *connection) disconnect(p mqtt.Packet) error {
 	return errDisconnect
 }
 
-// commit saves the batch's changes of the session and its retained messages. It then does the work that had to wait
-// for that, such as publishes and answers. A batch with catchesUp is committed even if it is empty, which brings this
-// broker's topology up to date.
+// commit saves the batch's changes of the session and its retained messages, and then does the work that had to wait
+// for that. It serves both directions, because the sender leaves its acks and saves ("chores") to the reader:
+//
+//  1. It settles the messages that the sender is done with. If the sender's flights must be saved, they join the batch.
+//  2. record commits the batch in the topology. An empty batch is committed only if it has catchesUp, which brings
+//     this broker's topology up to date.
+//  3. runWaiting does the work in batch.then, such as publishes and answers. A batch with retained messages has a
+//     ticket, and first waits until the earlier writers of its topics have routed theirs (routeInOrder).
+//  4. sender.finish sends the packets of QoS 2 that have waited for the save: PUBLISH and PUBREL.
+//
+// A limit may refuse a packet's change in step 2. That packet and the later ones then leave the batch. The steps go on
+// for the earlier packets, and commit returns the refusal at the end.
 func (c *connection) commit(ctx context.Context) error {
 	b := c.batch
 	c.batch = batch{}
-	chores := c.sender.takeChores() // the acks and saves that the sender has left to the reader
+	chores := c.sender.takeChores()
 	chores.settle()
 	if chores.mustSave {
 		b.parts |= mqttstate.FlightsPart
 	}
-	var refusal error // A limit has refused a part of the batch. The accepted part is still finished.
+	var refusal error
 	if !b.isEmpty() || b.catchesUp {
 		var err error
 		refusal, err = c.record(ctx, &b)
 		if err != nil {
 			return err
 		}
-		if b.ticket != nil { // The batch retains messages: wait for their topics' earlier writers before runWaiting.
+		if b.ticket != nil {
 			err = c.routeInOrder(ctx, &b)
 		} else {
 			err = c.runWaiting(&b)

@@ -67,12 +67,17 @@ func (c *connection) takeSession(ctx context.Context, p *mqtt.Connect) (present 
 	return c.resume(ctx, session, present)
 }
 
-// resume restores a session's subscriptions and its unfinished messages of QoS 2, and starts to consume its queues.
-// It returns the flag Session Present, corrected for two cases:
+// resume restores the session that the connection has just taken. The argument "present" says whether a former session
+// goes on. The result is the flag Session Present for CONNACK, which steps 1 and 2 may correct.
 //
-//   - The queues exist without a session, because they come from RabbitMQ or from a backup. Their bindings become the
-//     subscriptions, and the session counts as present.
-//   - A subscription's queue was deleted. The session counts as absent, so that the client subscribes again.
+//  1. It finds the session's queues and subscriptions. The queues may exist without a session, because they come from
+//     RabbitMQ or from a backup. Their bindings then become the subscriptions, and the session counts as present.
+//  2. It drops each unshared subscription whose queue was deleted. The session then counts as absent, so that the
+//     client subscribes again.
+//  3. If the session is present, it restores the unfinished messages of QoS 2.
+//  4. It consumes the session's own queues, and then binds the shared subscriptions.
+//
+// Steps 1 and 2 only mark the changed parts of the session in c.batch. The reader's next commit saves them.
 func (c *connection) resume(ctx context.Context, session *mqttstate.Session, present bool) (bool, error) {
 	var queues []*topology.Queue
 	c.server.Store.View(func(t *topology.State) { queues = t.MQTT().QueuesNamed(c.vhost, c.queues) })
@@ -133,8 +138,9 @@ func (c *connection) holdsSession() bool {
 	return c.server.Sessions.Holds(c.vhost, c.client, c.holder)
 }
 
-// changeOf returns a change that saves the given parts of the session, if the connection still holds it then. The change
-// never carries a will, so saving WillPart deletes the stored will.
+// changeOf returns a change that saves the given parts of the session, if the connection still holds it then. A change
+// without parts deletes the session. The change never carries a will, so saving WillPart deletes the stored will. A
+// clean session saves only its shared subscriptions.
 func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 	change := &mqttstate.Change{IfHolder: c.holder, Parts: parts, Session: mqttstate.Session{Client: c.client}}
 	if parts&mqttstate.SubscriptionsPart != 0 {
@@ -150,9 +156,16 @@ func (c *connection) changeOf(parts mqttstate.Parts) *mqttstate.Change {
 	return change
 }
 
-// leaveSession gives the session up after the connection has ended. A clean session without a will or a shared
-// subscription is deleted: a change without parts means deletion. Any other session is marked as disconnected. The
-// steward then publishes its will, and ends it when it expires.
+// leaveSession gives the session up after the connection has ended. The first matching row applies:
+//
+//	case                                               the stored session
+//	the connection doesn't hold the session            stays as it is
+//	the session is persistent                          is kept
+//	CONNECT has failed, so c.persistent may be unset   is kept, because it may be persistent
+//	the session has a will or a shared subscription    is kept
+//	any other clean session                            is deleted, by a change without parts
+//
+// A kept session is marked as disconnected. The steward then publishes its will, and ends it when it expires.
 func (c *connection) leaveSession(ctx context.Context) {
 	if c.holder == 0 { // The connection has never tried to take the session.
 		return
@@ -163,8 +176,6 @@ func (c *connection) leaveSession(ctx context.Context) {
 		c.server.forgetHolder(c.holder, c.claimError())
 		return
 	}
-	// A failed CONNECT may have ended before it set c.persistent. The session may be persistent all the same, so it
-	// is kept too.
 	isKept := c.persistent || !c.accepted.Load() || len(s.Will)+len(s.Subscriptions) > 0
 	if isKept {
 		// The random holder id belongs to no connection, so the topology refuses a late change of this connection.

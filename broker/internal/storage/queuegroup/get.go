@@ -19,7 +19,21 @@ type gets struct {
 	server      *gateway.Server
 }
 
-// get takes one message for a channel (basic.get).
+// get takes one message for a channel (basic.get). The loop must not block, so get never waits in place. Its closure
+// "take" either replies, or registers itself to run again from the top after a wait. The first matching row applies:
+//
+//	situation                                        take
+//	no client would receive the reply                gives up without a reply
+//	this leader is still recovering                  waits for the end of the recovery
+//	a requeue or a deletion is pending, and (*)      waits until it is applied, and confirms the leadership
+//	a message can be delivered                       replies with it
+//	the next message is above the high-water mark    commits a higher mark, unless the queue is arriving
+//	messages may still come from a former group      waits for them: see getAwaitsArrival
+//	the queue looks empty, and (*)                   waits for earlier publishes, and confirms the leadership
+//	the queue is empty                               replies ErrNoMessage
+//
+// (*) The leadership is not confirmed yet. A request needs at most one of these two waits, after which the argument
+// leadershipConfirmed stays true. ErrNoMessage depends on it, because a deposed leader may lack the latest publishes.
 func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	q, channel, noAck := m.Queue, m.Channel, m.NoAck()
 	// The request may have waited. If the channel has closed or its gateway is resuming, no client
@@ -27,8 +41,6 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 	isWaiting := func() bool {
 		return channelsOf(from).isOpen(channel) && from.Served() && gs.replica.Dispatcher != nil
 	}
-	// take tries to answer, and runs again after each wait. It answers that the queue is empty only after a wait
-	// that has confirmed this broker's leadership.
 	var take func(leadershipConfirmed bool)
 	take = func(leadershipConfirmed bool) {
 		if !isWaiting() {
@@ -39,8 +51,8 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			return
 		}
 		gs.ttl.used(q)
-		// Wait once for the pending ops of the queue. Requeued messages must come first, and a deletion by x-expires
-		// decides whether the queue still exists. AfterReadIndex also waits until those ops are applied.
+		// Requeued messages must come first, and a deletion by x-expires decides whether the queue still exists.
+		// AfterReadIndex also waits until those ops are applied.
 		if (gs.requeues.isPending(q) || gs.ttl.isDeleting(q)) && !leadershipConfirmed {
 			from.AfterReadIndex(func() { take(true) })
 			return
@@ -59,16 +71,14 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 			one := []queue.Delivery{d}
 			reply(gateway.NewGetReply(one, gs.deliveries.inlineBodies(from, one), remaining))
 		case remaining > 0 && !gs.relocations.isArriving(q):
-			// Messages are ready, but the next one is above the high-water mark. Commit a higher mark (the op
-			// Reserve), then retry. A queue that is still arriving from another group is left to the cases below.
-			// Its ready messages may be waiting for older messages from that group, and a higher mark would not
-			// help.
+			// Messages are ready, but the next one is above the high-water mark, which the op Reserve raises. In a
+			// queue that is still arriving, the ready messages may be waiting for older ones from the former group. A
+			// higher mark would not help then.
 			gs.replica.OwnOps = gs.replica.Dispatcher.AppendReserves(gs.replica.OwnOps)
 			if len(gs.replica.OwnOps) > 0 {
 				gs.replica.ProposeOwn()
 			}
 			gs.replica.Loop.After(func() { take(leadershipConfirmed) })
-		// The queue is being relocated to this group, and its former group may still have messages.
 		case gs.relocations.getAwaitsArrival(q):
 			gs.relocations.afterArrival(q, func() { take(leadershipConfirmed) })
 		case leadershipConfirmed:

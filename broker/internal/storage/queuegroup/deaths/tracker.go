@@ -52,6 +52,18 @@ type Config struct {
 }
 
 // Tracker owns the jobs that dead-letter a group's messages. Unless noted otherwise, call it on the loop's goroutine.
+//
+// A job goes through these steps:
+//
+//  1. deadLetter adds it to its queue's list, and marks the queue as due.
+//  2. StartJobs runs after each round of the loop. If the limits allow it, it starts the job: it numbers the job's
+//     deaths, and proposes the op that logs them, unless the log has them already.
+//  3. Once that op is applied, handOverAfter gives the job to the worker, which publishes the dead letters.
+//  4. The worker calls Job.Done, and deadLettered marks the job as handled.
+//  5. finishJobs finishes it once all earlier jobs of its queue have finished. Messages that are still in the queue
+//     become kept messages, and the waiting rejections get their answers.
+//
+// If this broker stops leading, CancelJobs drops the jobs. The next leader's Lead finds the logged deaths.
 type Tracker struct {
 	Config
 	replica  *replica.Replica
@@ -70,6 +82,17 @@ func NewTracker(r *replica.Replica, recorder *counting.Recorder, c Config) *Trac
 }
 
 // deadLetterJobs are the unfinished jobs of one queue, in order.
+//
+// Three sequence numbers track the deaths. For example, three jobs have the deaths 1-3, 4-5 and 6-9:
+//
+//	event                                           last   finished   settled
+//	all three jobs have started                     9      0          0
+//	the first finishes, and its messages are gone   9      3          3
+//	the second finishes, but death 4 is kept        9      5          3
+//	the third finishes, and its messages are gone   9      9          3
+//	a retry passes death 4 on, and finishes         9      9          9
+//
+// Each dead letter carries the number "settled", so that its target can store all numbers up to it as one range.
 type deadLetterJobs struct {
 	queue    entry.QueueID
 	jobs     []*deadLetterJob
@@ -186,9 +209,14 @@ func (d *Tracker) Lead() {
 	}
 }
 
-// StartJobs logs the deaths of waiting jobs, and then hands the jobs to the worker. If a queue's jobs must be held
-// back, for example for lack of memory, it still logs the deaths of rejected messages, and then answers those
-// rejections: see waiting.go.
+// StartJobs does two things for each queue that is due:
+//
+//  1. If the queue's jobs must be held back, for example for lack of memory, it still logs the deaths of rejected
+//     messages. It answers those rejections once that op is applied, without waiting for their jobs: see waiting.go.
+//  2. It starts the waiting jobs in order, as far as mayStartNext allows. It logs their deaths, and hands the jobs to
+//     the worker once those ops are applied.
+//
+// The ops of all queues share one submission, and another one begins whenever they fill a batch.
 func (d *Tracker) StartJobs() {
 	// The op that logs a death needs a format level that a starting broker may not have raised yet. So wait until
 	// the topology is ready.
@@ -208,8 +236,6 @@ func (d *Tracker) StartJobs() {
 			answers = append(answers, l.answers...)
 			l.answers = nil
 		}
-		// Start the jobs in order, as far as the limits allow. If the ops fill a batch, submit them and begin
-		// another.
 		for ; l.mayStartNext(lacks != figures.LacksNothing); l.started++ {
 			if len(ops) >= raftgroup.MaxBatchBytes {
 				d.handOverAfter(ops, jobs)
@@ -222,7 +248,6 @@ func (d *Tracker) StartJobs() {
 		}
 	}
 	d.handOverAfter(ops, jobs)
-	// The rejections that are held back get their answers once the ops with their deaths are applied.
 	if len(answers) > 0 {
 		d.replica.Loop.After(func() { giveAnswers(answers) })
 	}
