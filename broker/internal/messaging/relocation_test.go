@@ -311,3 +311,16 @@ func TestAPublishToAHeldQueueIsRefusedHoweverItsBodyArrives(t *testing.T) {
 		}
 	}
 }
+
+func TestARouteFromDuringAHoldIsGoodOnceThatHoldIsCancelled(t *testing.T) {
+	u := newMovingQueue(t)
+	p := &u.ch.Publisher
+	testsupport.Must(t, p.BeginPublish(nil, []byte("q"), false))
+	held := *p.incoming.Route
+	u.step(topology.Home{Group: 1, Next: 2})
+	held.Relocating = true
+	u.step(topology.Home{Group: 1})
+	if r := p.parts.router.Follow(&held); r.Relocating || len(r.Targets) != 1 {
+		t.Errorf("the route is %+v, want one target and no relocation, or the publish gets a nack", r)
+	}
+}

@@ -273,7 +273,7 @@ func (rt *Router) Follow(r *Route) *Route {
 		next := *r
 		next.Relocations = rt.Broker.Metadata.Relocations()
 		next.Relocating, next.Targets, next.Movable = false, nil, 0
-		allStay := true
+		allStay := !r.Relocating // A route that was made during a hold needs the copy, even if that hold was cancelled.
 		for i := range r.Targets {
 			for _, id := range r.Targets[i].Queues {
 				group := r.Targets[i].Buffer.GroupID()
