@@ -226,7 +226,7 @@ func (l *Endpoint) FoundAlone(ctx context.Context, f Founding, hasData bool) err
 				return err
 			}
 			return l.enter(l.Config().Peers, members, f.Identity)
-		case !f.NeedsAll && len(answers.empty) > len(l.Config().Peers)/2:
+		case !f.NeedsAll && answers.findsEmptyMajority(l.listedOthers()):
 			return nil
 		case len(missing) > 0:
 			f.Waits("this broker keeps its standalone data, and waits until these run with empty data directories: " + strings.Join(missing, ", "))

@@ -67,6 +67,18 @@ type survey struct {
 	unknown []string
 }
 
+// findsEmptyMajority reports whether a majority of the listed brokers belongs to no cluster. The argument names them
+// all, except this broker. Each counts once, although it may have answered both at its name and as a pod of the Service.
+func (s survey) findsEmptyMajority(others []string) bool {
+	empty := 0
+	for _, name := range others {
+		if slices.Contains(s.empty, name) {
+			empty++
+		}
+	}
+	return empty > (len(others)+1)/2
+}
+
 // whyWait returns the reason for a wait, given the listed brokers that have not agreed.
 func (s survey) whyWait(missing []string) string {
 	if len(missing) == 0 {

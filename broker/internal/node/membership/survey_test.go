@@ -35,3 +35,13 @@ func TestASilentPodOfTheServiceMayHaveACluster(t *testing.T) {
 		t.Errorf("the broker waits for %v, want nobody behind a name that lacks this broker", got)
 	}
 }
+
+// The silent broker may have a cluster already.
+func TestAnEmptyBrokerCountsOnceTowardsAMajority(t *testing.T) {
+	for answered, want := range map[string]bool{"b2 b2": false, "b2 unlisted": false, "b2 b3": true} {
+		s := survey{empty: strings.Fields(answered)}
+		if got := s.findsEmptyMajority([]string{"b2", "b3"}); got != want {
+			t.Errorf("after the answers of %s, a majority of three is empty: %t; want %t", answered, got, want)
+		}
+	}
+}
