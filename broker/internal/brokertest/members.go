@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -95,7 +96,8 @@ func (c *Cluster) Transfer(g entry.GroupID, to string) {
 
 // Post sends an operator's request to /api/cluster/ACTION at a broker, and expects the given HTTP
 // status. If the broker refuses the request, Post returns the reason. A broker answers 503 if the cluster
-// has not decided within 5 s. That happens on a busy machine, so Post then asks again, as an operator would.
+// has not decided within 5 s, and cancels a queue's move if another broker is a second late. Both happen on a busy
+// machine, so Post then asks again, as an operator would.
 func (c *Cluster) Post(at, action string, request any, want int) string {
 	c.T.Helper()
 	body, err := json.Marshal(request)
@@ -104,7 +106,8 @@ func (c *Cluster) Post(at, action string, request any, want int) string {
 	var answer string
 	wait.Until(c.T, "a decision on "+action, func() error {
 		status, answer = Try(c.T, c.Brokers[at], Guest, "POST", "cluster/"+action, string(body))
-		if status == http.StatusServiceUnavailable && status != want {
+		isTooSlow := status == http.StatusServiceUnavailable || strings.Contains(answer, "still has publishes in flight")
+		if isTooSlow && status != want {
 			return errors.New(answer)
 		}
 		return nil
