@@ -117,6 +117,7 @@ type Broker struct {
 	room          *room.Gate
 	deadLetters   *deadletter.Worker
 	relocator     *relocation.Worker
+	moves         gateway.Moves
 	member        *membership.Member
 	links         *links.Engine
 	messaging     *messaging.Service

@@ -87,11 +87,11 @@ func (b events) Use() map[topology.LimitOf]topology.Use {
 	return b.messaging.LimitedUses()
 }
 
-// OnRelocated is called when queues start or finish relocating to another group. It returns when this
-// broker has no publishes or dead letters in flight to the former groups of those queues.
-func (b events) OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue) {
+// OnRelocated is called when a queue is held. It returns when this broker has submitted the publishes and the dead
+// letters that it has routed.
+func (b events) OnRelocated(ctx context.Context, relocations uint64) {
 	if b.life.Ready() {
-		b.messaging.AwaitFlushed(ctx, relocations, queues)
+		b.messaging.AwaitFlushed(ctx, relocations)
 	}
 	b.deadLetters.AwaitRouted()
 	b.relocator.Wake()

@@ -139,7 +139,7 @@ func (b *Broker) openGateways(m *memberlist.Members) {
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
 			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster.Lanes,
 			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.earlyTick.signal,
-			OnAccepted: b.cluster.NoteSession, AfterFunc: b.tuning.afterFunc,
+			OnAccepted: b.cluster.NoteSession, Moves: &b.moves, AfterFunc: b.tuning.afterFunc,
 		}))
 	}
 	for id := range m.Groups {
@@ -155,6 +155,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, obse
 	b.room = b.newRoom()
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
+		Moves:   &b.moves,
 		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
 		OnUnrecorded: droppedCounter(b.registry, "history"), Room: b.room,
@@ -232,8 +233,7 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 	})
 }
 
-// newRelocator returns the worker that carries the messages of relocated queues to their new
-// groups.
+// newRelocator returns the worker that finishes the relocations of an older release.
 func (b *Broker) newRelocator() *relocation.Worker {
 	return relocation.New(relocation.Config{
 		Self: b.config.Name, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get, Room: b.room,

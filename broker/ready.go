@@ -7,7 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 )
 
@@ -46,6 +48,11 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		return err
 	}
 	b.life.Run(b.relocator.Run)
+	mover := &grouping.Mover{
+		Relocator: b.metadata.Relocator, Groups: &b.groups,
+		Bodies: func(ctx context.Context) grouping.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
+	}
+	b.life.Run(mover.Run)
 	if b.config.mayGrow() {
 		if err := b.member.PrepareGrowth(ctx, b.config.Copies, b.config.Groups); err != nil {
 			return err

@@ -33,8 +33,6 @@ func holdQueue(t *testing.T, b *broker.Broker, name string) *pausedMover {
 	bt.Must(t, err)
 	m.held = b.Metadata().Queue("/", name)
 	m.submit(q.Group, queue.AppendSeal(nil, q.ID, m.held.Epoch))
-	m.takeOver, _, err = b.Gateways().Get(q.Group).Requests.TakeOver(t.Context(), []entry.QueueID{q.ID}, m.held.Epoch)
-	bt.Must(t, err)
 	return m
 }
 

@@ -146,4 +146,5 @@ func (b *Broker) stopGateways() {
 	for _, w := range b.gateways.All() {
 		w.Stop(raftgroup.ErrStopping)
 	}
+	b.moves.Stop()
 }

@@ -104,12 +104,8 @@ func (p *simProcess) makeChannel() *simChannel {
 func (ch *simChannel) receiver(g entry.GroupID) *gateway.Receiver {
 	if ch.receivers[g] == nil {
 		ch.receivers[g] = &gateway.Receiver{
-			Deliver: func(deliveries []queue.Delivery, round uint32) { ch.deliver(g, deliveries, round) },
+			Deliver: ch.deliver,
 			Cancelled: func(id queue.ConsumerID, _ bool) {
-				if i := slices.IndexFunc(ch.consumers, func(c *simConsumer) bool { return c.ID == id }); i >= 0 && ch.p.where(ch.consumers[i].Queue).Group != g {
-					ch.follow(ch.consumers[i])
-					return
-				}
 				if !ch.drains {
 					ch.p.s.fatalf("%s: consumer %d was cancelled unexpectedly", ch, id)
 				}
@@ -174,12 +170,11 @@ func (ch *simChannel) attach(c *simConsumer) {
 			c.onAttached = nil
 			then()
 		}
-		ch.follow(c)
 	})
 }
 
 // deliver takes deliveries, as a connection does.
-func (ch *simChannel) deliver(from entry.GroupID, deliveries []queue.Delivery, round uint32) {
+func (ch *simChannel) deliver(deliveries []queue.Delivery, from entry.GroupID, round uint32) {
 	s := ch.p.s
 	for _, d := range deliveries {
 		if ch.closed {

@@ -150,7 +150,7 @@ func (r *simPower) publish(p *simProcess) {
 func (r *simPower) consume(p *simProcess, number int, link bool) {
 	s, q := r.s, r.queues[number]
 	c := queue.Consumer{ID: p.newConsumerID(), Channel: p.newChannelID(), Queue: q.ID, Prefetch: 50, NeedsDurable: link}
-	deliver := func(deliveries []queue.Delivery, _ uint32) {
+	deliver := func(deliveries []queue.Delivery, _ entry.GroupID, _ uint32) {
 		for _, d := range deliveries {
 			body := r.bodyOf(p, q.Group, d.Ref)
 			m, durable := r.messages[body], r.isDurable(q.Group, d.Ref.Index)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -37,56 +36,12 @@ type simObserver struct {
 }
 
 // OnRelocated simulates how a broker's connections react when queues are relocated.
-func (e simObserver) OnRelocated(ctx context.Context, count uint64, queues []topology.RelocatedQueue) {
+func (e simObserver) OnRelocated(ctx context.Context, count uint64) {
 	p := e.p
 	if p.broker.life.Ready() { // Only simDevices starts real connections.
-		p.broker.messaging.AwaitFlushed(ctx, count, queues)
+		p.broker.messaging.AwaitFlushed(ctx, count)
 	}
-	p.s.posted.post(p.of.name+" follows", func() {
-		for _, c := range slices.Clone(p.s.clients) {
-			if ch, is := c.(*simChannel); is && ch.p == p && !p.dead {
-				for _, consumer := range ch.consumers {
-					ch.follow(consumer)
-				}
-			}
-		}
-	})
 	p.broker.deadLetters.AwaitRouted()
-	p.broker.relocator.Wake()
-}
-
-// follow attaches a consumer to its queue's new group.
-func (ch *simChannel) follow(c *simConsumer) {
-	if ch.closed || ch.p.dead || !c.attached || c.leaves || ch.p.where(c.Queue).Group == c.group {
-		return
-	}
-	c.attached, c.follows = false, true
-	was, id := ch.p.broker.gateways.Get(c.group), c.ID
-	precedence := was.Precedence(id)
-	attach := func() {
-		first := ch.first[c.ID]
-		c.ID, c.Precedence, c.follows = ch.p.newConsumerID(), precedence, false
-		ch.first[c.ID] = first
-		ch.attach(c)
-	}
-	ch.calls++
-	if ch.p.s.isSingle(c.Queue) { // Like a real connection, attach to the new group before leaving the former group.
-		c.former = append(c.former, id)
-		c.onAttached = func() {
-			was.Leave(id, func() {
-				ch.calls--
-				c.former = slices.DeleteFunc(c.former, func(f queue.ConsumerID) bool { return f == id })
-			})
-		}
-		attach()
-		return
-	}
-	was.Leave(id, func() {
-		ch.calls--
-		if !ch.closed && !ch.p.dead {
-			attach()
-		}
-	})
 }
 
 // isSingle reports whether a queue has a single active consumer.

@@ -63,8 +63,13 @@ func (es *liveEntries) enqueuedAt(message Message) int64 {
 }
 
 // readySince is like EnqueuedAt, but for a message that was delayed it returns when the message
-// became ready.
+// became ready. A message that has moved here with its queue keeps the time that it had.
 func (es *liveEntries) readySince(q *queueState, message Message) int64 {
+	if id := uint64(message.ID); q.ages != nil && q.arrival.isFormerID(message.ID, q.rankOf(id)) {
+		if at, ok := q.ages.floor(id); ok {
+			return at
+		}
+	}
 	if q.delayed != nil {
 		if at, ok := q.delayed.readySince.get(uint64(message.ID)); ok {
 			return at

@@ -107,6 +107,12 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		return m.adopt(ordinal, op, fx)
 	case TakeOver:
 		return m.takeOver(ordinal, op, fx)
+	case Copy:
+		m.copies.store(op, fx)
+	case HandOver:
+		return applyHandOver(m, ordinal, op, fx)
+	case Vacate:
+		m.applyVacate(op, fx)
 	case InEpoch:
 		m.checkEpoch(ordinal, op, fx)
 	case Append, StoreOffset, RestoreStream, ClaimProducer, AppendClaimed, BeginTurn, StoreInTurn, DeleteOffset, CutStream:
@@ -177,7 +183,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		return m.applyConfigure(q, op, fx)
 	case NoteConsumer:
 		q.noteConsumer(fx)
-	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Vacate:
+	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Freeze:
 		m.applyRelocationStep(q, op, fx)
 	case ReportUnacked:
 		q.unacked, q.capacity = q.unacked.plus(op.Messages, op.Bytes), op.Capacity
@@ -225,6 +231,9 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 	}
 	if q.orderKeys != nil {
 		q.orderKeys.deleteRange(first, last, func(uint64, uint64) {})
+	}
+	if q.ages != nil && q.messages.live == 0 {
+		q.ages = nil
 	}
 	q.removeBodySizes(first, last)
 }

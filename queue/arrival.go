@@ -8,6 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
+// This file serves the relocations that began below format level 7. Later ones only share its type "arrival": see
+// move.go.
+//
 // A queue is relocated to this group from another group (its "former group") in these steps. In the example, the
 // former group has the unacked message 7, and the ready messages 8 and 9.
 //
@@ -39,8 +42,10 @@ type arrival struct {
 	// awaitsDelayed is true until the op DelayedArrived, if the former group had delayed messages.
 	awaitsDelayed bool
 	// limits holds, for each priority level (by rank), the last message id in the former group.
-	limits     []entry.MessageID
-	arrivedIDs idset.Set        // former ids of the messages that have arrived
+	limits []entry.MessageID
+	// arrivedIDs holds the former ids of the messages that have arrived. While the op HandOver keeps the queue frozen,
+	// it holds the messages that were unacked in the former group.
+	arrivedIDs idset.Set
 	producers  []formerProducer // sorted by key: see former_producers.go
 }
 
@@ -62,8 +67,8 @@ func (q *queueState) withheld(id uint64) bool {
 
 // mayDie reports whether a ready message may expire or be dropped from the head now. A message that is withheld may
 // do neither, because older messages must be dead-lettered first. Nor may a message of a queue that is leaving this
-// group: see AppendDepart.
-func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.withheld(id) }
+// group (see AppendDepart), or is frozen.
+func (q *queueState) mayDie(id uint64) bool { return !q.departed && !q.fence.frozen && !q.withheld(id) }
 
 // rankOf returns the rank of the priority level that a message belongs to (see levelOf).
 func (q *queueState) rankOf(id uint64) int {

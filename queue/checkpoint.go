@@ -17,7 +17,8 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = 12
+	checkpointVersion       = copiesVersion
+	copiesVersion           = 13
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.
@@ -34,6 +35,7 @@ type Snapshot struct {
 	sessions   []sessionImage
 	recipients []entry.SessionID
 	queues     []queueImage
+	copies     []queueImage
 	entryTimes tableImage[int64]
 	producers  []producerImage
 }
@@ -83,7 +85,7 @@ func (m *Machine) Snapshot() *Snapshot {
 	m.entries.freeAll()
 	s := &Snapshot{
 		applied: m.current.index, now: m.current.now, recipients: m.Recipients(),
-		entryTimes: imageOf(&m.entries.times), producers: m.producers.snapshot(),
+		entryTimes: imageOf(&m.entries.times), producers: m.producers.snapshot(), copies: m.copies.snapshot(),
 	}
 	for id, one := range m.sessions.byID {
 		image := sessionImage{id, *one}
@@ -140,6 +142,9 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	for i := range s.queues {
 		b = s.queues[i].append(out, b, version)
 	}
+	if version >= copiesVersion {
+		b = appendCopies(out, b, s.copies)
+	}
 	b = s.entryTimes.append(out, b, appendTime)
 	b = binary.AppendUvarint(out.flush(b), uint64(len(s.producers)))
 	for i := range s.producers {
@@ -154,8 +159,10 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 // broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
+	case len(s.copies) > 0:
+		return copiesVersion
 	case slices.ContainsFunc(s.producers, producerImage.hasQueueWindows):
-		return checkpointVersion
+		return 12
 	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.epochWindows) > 0 }):
 		return 11
 	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):

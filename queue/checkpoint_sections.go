@@ -22,6 +22,7 @@ const (
 	sectionFence       = 8
 	sectionAnnotations = 9
 	sectionStreamCut   = 10
+	sectionAges        = 11
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -57,6 +58,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.stream != nil && q.stream.Cut > 0 {
 		sections = append(sections, streamCutSection(q.stream.Cut))
+	}
+	if q.ages != nil {
+		sections = append(sections, agesSection{imageOf(q.ages)})
 	}
 	return sections
 }
@@ -102,6 +106,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			m.annotator.restore(in, q)
 		case sectionStreamCut:
 			q.restoreCut(in)
+		case sectionAges:
+			q.restoreAges(in)
 		default:
 			in.fail("tag of a section")
 		}

@@ -144,6 +144,11 @@ const (
 	ForEachQueue Kind = 63
 	// SettleIfStored is a Settle that counts only if the publishes before it have succeeded. See dependent_acks.go.
 	SettleIfStored Kind = 64
+	// Copy stores a content for a queue that is about to move to this group. Freeze stops a queue in its old group, and
+	// HandOver creates it in the new one. See move.go.
+	Copy     Kind = 65
+	Freeze   Kind = 66
+	HandOver Kind = 67
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -154,7 +159,8 @@ func (k Kind) String() string {
 		"delayed", "due", "return", "retried", "deduplicated", "remember", "carried", "delayed-arrived", "sweep", "end-delays", "dated", "tracked",
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
-		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored"}
+		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored",
+		"copy", "freeze", "hand-over"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

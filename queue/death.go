@@ -94,14 +94,22 @@ type DeadRun struct {
 // InheritDead returns the messages that died under earlier leaders, by queue and in order of death,
 // and marks them as settling. Call it right after NewDispatcher, and then dead-letter the returned
 // messages. It costs O(queues) plus a sort of the dead messages.
-func (d *Dispatcher) InheritDead() (runs []DeadRun) {
+func (d *Dispatcher) InheritDead() (runs []DeadRun) { return inheritDead(d, d.machine.queues.byID) }
+
+// InheritDead is Dispatcher.InheritDead for a queue that the last entry has handed over to this group.
+func (mv Moving) InheritDead() []DeadRun {
+	q := mv.dq.state
+	return inheritDead(mv.dispatcher, map[entry.QueueID]*queueState{q.id: q})
+}
+
+func inheritDead(d *Dispatcher, queues map[entry.QueueID]*queueState) (runs []DeadRun) {
 	type message struct {
 		loggedDeath
 		queue entry.QueueID
 		id    uint64
 	}
 	var dead []message
-	for _, q := range d.machine.queues.byID {
+	for _, q := range queues {
 		if q.deaths != nil {
 			q.deaths.each(0, func(id uint64, death loggedDeath) bool {
 				dead = append(dead, message{death, q.id, id})

@@ -28,6 +28,7 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 //
 //	Adopt, Depart, Abandon, Carried, Remember           tells the queue from earlier ones with its id: queueState.number
 //	Seal, Unseal, TakeOver, InEpoch, Vacate             the relocation's epoch: see handover.go
+//	Copy, Freeze, HandOver                              the epoch of the copying, or of the hold: see move.go
 //	StoreOffset, StoreInTurn, RestoreStream, CutStream  an offset in a stream
 //	ClaimProducer, AppendClaimed                        identifies the client that claims a producer's name
 //	DeleteOwn                                           a count of messages
@@ -70,7 +71,7 @@ type Op struct {
 	// Ranges holds the messages of all Settle ops, Requeue, Return, Drop, Die and EndDelays. In a Purge it holds the
 	// ids to keep, and in a DeleteEmpty those that are not ready.
 	Ranges      []entry.Range
-	UpTo        entry.MessageID   // Purge, Reserve, Carried
+	UpTo        entry.MessageID   // Purge, Reserve, Carried; Copy: the message's id
 	IfEmpty     bool              // Delete
 	Cancel      bool              // EndDelays
 	Reason      Reason            // Return
@@ -80,8 +81,8 @@ type Op struct {
 	Messages    int64             // ReportUnacked: by how much the unacked count has changed
 	Bytes       int64             // ReportUnacked: by how much the unacked body bytes have changed
 	Capacity    uint64            // ReportUnacked: how many more messages the consumers could receive
-	settings    []byte            // Create, Adopt, TakeOver, Configure
-	arrival     []byte            // Adopt, TakeOver
+	settings    []byte            // Create, Adopt, TakeOver, HandOver, Configure
+	arrival     []byte            // Adopt, TakeOver; HandOver: the queue's whole state
 	seen        SeenKeys          // Remember
 	annotations entry.Annotations // Annotate
 
@@ -377,8 +378,12 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Number, op.annotations = r.Uvarint(), readAnnotations(r)
 	case DeleteOwn:
 		op.Number = r.Uvarint()
-	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate:
+	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate, Freeze:
 		op.Number = r.Uint64()
+	case Copy:
+		op.readCopy(r)
+	case HandOver:
+		op.Number, op.settings, op.arrival = r.Uint64(), r.Take(r.AtMost(maxSettings)), r.Bytes()
 	case Return:
 		op.Reason, op.Ranges = Reason(r.AtMost(uint64(Released))), b.readRanges()
 	case Carried:

@@ -75,7 +75,7 @@ func (dd *deduplicator) restore(in *blockReader, q *queueState) {
 		}
 		w := k.use(exchange)
 		for range count {
-			key := windowKey{readKeyHash(in.next()), in.time()}
+			key := windowKey{readKeyHash(in.next()), in.groupTime()}
 			if in.failed() || key.until <= 0 {
 				in.fail("key of a window")
 				return

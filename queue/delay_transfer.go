@@ -82,7 +82,7 @@ func (q *queueState) applyDelayedArrived(fx *Effects) {
 func (q *queueState) awaitsDelayed() bool { return q.arrival != nil && q.arrival.awaitsDelayed }
 
 // mayBecomeDue reports whether the queue's delayed messages may become ready in this group now.
-func (q *queueState) mayBecomeDue() bool { return !q.departed && !q.awaitsDelayed() }
+func (q *queueState) mayBecomeDue() bool { return !q.departed && !q.fence.frozen && !q.awaitsDelayed() }
 
 // DepartedDelayed returns up to limit delayed messages of a queue that has got the op Depart, starting at the given
 // id. The number identifies the queue as in AppendCarried.

@@ -73,7 +73,7 @@ func NewDispatcher(m *Machine) *Dispatcher {
 	d.single = activeConsumers{current: &m.current, scheduler: &d.scheduler}
 	d.owners = ownership{scheduler: &d.scheduler, reports: &d.reports}
 	d.remover = remover{now: &d.now, entries: &m.entries, owners: &d.owners}
-	d.openInherited()
+	d.openInherited(m.UnsortedQueues())
 	return d
 }
 

@@ -113,7 +113,7 @@
 //	a repeated dead letter is recognized            dead_letter.go, received.go
 //	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
 //	a link's source reuses its ids                  checked.go: dedupWindow.hasPublish
-//	a queue is relocated from another group         arrival.go, delay_transfer.go
+//	a queue moves to another group                  move.go; below level 7: arrival.go, delay_transfer.go
 //	a late step of a relocation is refused          handover.go
 //	a producer's retry follows a relocation         producer_epochs.go, former_producers.go
 //	a deleted queue is recreated after a crash      recreate.go
@@ -252,6 +252,7 @@
 //	NoteConsumer         62 | queue(8)
 //	ForEachQueue         63 | an op 10 or 19
 //	SettleIfStored       64 | queue(8) | ranges
+//	Copy, Freeze and HandOver, 65 to 67: see move.go
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -441,10 +442,10 @@
 //
 // # Checkpoint
 //
-//	checkpoint = "MMQC" | version(1)=12 | applied index(v) | now(8) |
+//	checkpoint = "MMQC" | version(1)=13 | applied index(v) | now(8) |
 //	             sessions(v) | { session(8) | sequence(v) | seen(8) | refusals }… |
 //	             recipients(v) | session(8)… |
-//	             queues(v)   | queue… |
+//	             queues(v)   | queue… | copies(v) | { queue(8) | epoch(v) | messages(v) | message… }… |
 //	             entry times(v) | { index - previous index(v) | batch's now(8) }… |
 //	             producers(v) | { producer | user size(v) | user | seen(8) | windows }… | "END\n"
 //	windows    = count(v) | { epoch(v) | queue(v), or 0 for all | window }…
@@ -457,8 +458,9 @@
 //	             { tag(1) | section }… | 0, tags ascending
 //	section 4  = keys(v) | { id - previous id(v) | hash of the message's key(8) }…
 //	section 5  = received, for tracked publishes
-//	section 8  = epoch(v) | sealed(1)
+//	section 8  = epoch(v) | flags(1): 1 sealed, 2 frozen
 //	section 9  = annotated messages(v) | { id - previous id(v) | size(v) | entry.Annotations }…
+//	section 11 = ages(v) | { id - previous id(v) | ready since(8) }…
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
 //	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come,
@@ -480,7 +482,7 @@
 // with priorities, a message may be in an earlier entry than the previous message, so the difference
 // of their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 11 are still in use:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 12 are still in use:
 //
 //	6  has no field "user" in producers; written as long as no producer has a user
 //	7  has no arrivals; written as long as no queue has come from another group
@@ -488,6 +490,7 @@
 //	9  has no sections; written as long as no queue has one
 //	10 has one window in place of "windows"; written as long as no producer has a window with an epoch
 //	11 has no field "queue" in windows; written as long as no window belongs to one queue
+//	12 has no field "copies"; written as long as no queue is being copied to the group
 //
 // The checkpoint does not store how many messages refer to each entry. That number is recomputed from
 // the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has

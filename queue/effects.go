@@ -67,6 +67,9 @@ type Effects struct {
 	// that now have all such messages.
 	Relocated []RelocatedMessage
 	Arrived   []entry.QueueID
+	// HandedOver lists the queues that an op HandOver has created, and Thawed those whose freeze has ended. Vacated
+	// lists the frozen queues that were removed because another group has them. Deleted lists those too.
+	HandedOver, Thawed, Vacated []entry.QueueID
 	// Unacked lists the changes in unacked counts, as reported by leaders.
 	Unacked []UnackedChange
 	// Streams lists the changes to the streams' files, in order. The chunks are not reused: they belong to the caller.
@@ -114,7 +117,7 @@ const (
 	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
 	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
-	Replaced        // TakeOver, InEpoch: the queue does not have the epoch of the op's relocation
+	Replaced        // TakeOver, HandOver, InEpoch: the queue does not have the epoch of the op's relocation
 	Skipped         // SettleIfStored: an earlier op of the submission has failed, so the messages stay
 )
 
@@ -200,6 +203,7 @@ func (fx *Effects) Reset() {
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
 	fx.StaleOffsets, fx.ForgottenOffsets, fx.Unannotated = nil, nil, nil
+	fx.HandedOver, fx.Thawed, fx.Vacated = nil, nil, nil
 	fx.Put = nil // Few entries have this list.
 	clear(fx.Streams)
 	fx.ops, fx.ranges, fx.Streams = fx.ops[:0], fx.ranges[:0], fx.Streams[:0]

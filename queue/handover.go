@@ -28,23 +28,26 @@ import (
 // To cancel a relocation, the topology replaces its hold by another. The former group then gets an Unseal
 // with the new epoch, and the new group a Vacate.
 //
-// Brokers understand the ops with an epoch from format level 5 on.
+// Brokers understand the ops with an epoch from format level 5 on. From level 7 on, a relocation takes the steps in
+// move.go instead, which use Unseal, InEpoch and Vacate too.
 
 // fence is a queue's state in the latest hold that its group knows of. It is a section of a checkpoint.
 type fence struct {
 	epoch  uint64
 	sealed bool // see AppendSeal
+	frozen bool // see move.go; a frozen queue is also sealed
 }
 
 func (fence) tag() byte { return sectionFence }
 
 func (f fence) append(out *blockWriter, b []byte) []byte {
-	return varint.AppendFlags(binary.AppendUvarint(out.flush(b), f.epoch), f.sealed)
+	return varint.AppendFlags(binary.AppendUvarint(out.flush(b), f.epoch), f.sealed, f.frozen)
 }
 
 func (f *fence) restore(in *blockReader) {
-	f.epoch, f.sealed = in.uvarint(), in.flag()
-	if f.epoch == 0 {
+	f.epoch = in.uvarint()
+	in.next().Flags(&f.sealed, &f.frozen)
+	if f.epoch == 0 || (f.frozen && !f.sealed) {
 		in.fail("epoch of a queue")
 	}
 }
@@ -77,13 +80,32 @@ func AppendInEpoch(dst []byte, q entry.QueueID, epoch uint64) []byte {
 }
 
 // AppendVacate appends the removal of a queue from a group that is not its home: the former group after a relocation,
-// or the new group after a cancelled one. The op does nothing if the queue has a message, or a higher epoch.
+// or the new group after a cancelled one. The op does nothing if the queue has a higher epoch, or has a message and is
+// not frozen. It also drops the contents that were copied for the queue, unless they have a higher epoch.
 func AppendVacate(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Vacate, q, epoch)
 }
 
 func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 	return binary.LittleEndian.AppendUint64(appendOp(dst, kind, q), epoch)
+}
+
+func (m *Machine) applyVacate(op *Op, fx *Effects) {
+	m.copies.drop(op.Queue, op.Number, fx)
+	if q := m.queues.find(op.Queue); q != nil && q.fence.epoch <= op.Number && q.mayBeVacated() {
+		m.vacate(q, fx)
+	}
+}
+
+// mayBeVacated reports whether the group can give the queue up without losing a message.
+func (q *queueState) mayBeVacated() bool { return q.fence.frozen || q.length() == 0 }
+
+// vacate removes a queue that another group has.
+func (m *Machine) vacate(q *queueState, fx *Effects) {
+	if q.fence.frozen {
+		fx.Vacated = append(fx.Vacated, q.id)
+	}
+	m.removeQueue(q, fx)
 }
 
 // AppendTakeOver appends the op that creates a queue in its new group, with all its state except the messages. The
@@ -96,7 +118,7 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 // and the new group would not learn of that.
 func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
 	q := m.queues.find(id)
-	if q == nil || q.fence != (fence{epoch, true}) || (q.keys != nil && q.keys.held.live > 0) {
+	if q == nil || q.fence != (fence{epoch: epoch, sealed: true}) || (q.keys != nil && q.keys.held.live > 0) {
 		return dst, false
 	}
 	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producers.forTakeOver(q)}), true
@@ -140,12 +162,12 @@ func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
 	}
 }
 
-// refuseIfSealed refuses a publish that a sealed queue would have to remember, and reports whether it did.
-// No other queue gets the publish either, so that the retry reaches each queue once.
+// refuseIfSealed refuses a publish to a frozen queue, or one that a sealed queue would have to remember. It reports
+// whether it did. No other queue gets the publish either, so that the retry reaches each queue once.
 func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
-		if q != nil && q.fence.sealed && (op.Sequence > 0 || m.keys.hasKey(q, op)) {
+		if q != nil && q.fence.sealed && (q.fence.frozen || op.Sequence > 0 || m.keys.hasKey(q, op)) {
 			fx.noteRemoved(q.id, figures.Refused, 1)
 			m.sessions.refuse(ordinal, op, Relocating, fx)
 			return true
@@ -220,19 +242,25 @@ func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
 // Each case checks that its op is not late, and otherwise does nothing.
 func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 	switch op.Kind {
-	case Seal, Unseal:
+	case Seal, Unseal, Freeze:
 		if op.Number > q.fence.epoch {
-			q.fence = fence{epoch: op.Number, sealed: op.Kind == Seal}
+			q.thaw(fx)
+			q.fence = fence{epoch: op.Number, sealed: op.Kind != Unseal, frozen: op.Kind == Freeze}
 			m.current.touch(q, fx)
 		}
 	case Depart:
 		m.depart(q, op, fx)
 	case Arrived:
-		if q.arriving() {
+		if !q.arriving() {
+			return
+		}
+		if q.fence.frozen {
+			q.thaw(fx)
+		} else {
 			q.arrival.complete = true
 			fx.Arrived = append(fx.Arrived, q.id)
-			m.current.touch(q, fx)
 		}
+		m.current.touch(q, fx)
 	case Carried:
 		if q.number() == op.Number && op.UpTo >= FirstDelayed {
 			m.remove(q, uint64(FirstDelayed), uint64(op.UpTo), fx)
@@ -241,10 +269,6 @@ func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
 		q.applyDelayedArrived(fx)
 	case Abandon:
 		if q.number() == op.Number && q.fence.epoch == 0 {
-			m.removeQueue(q, fx)
-		}
-	case Vacate:
-		if q.fence.epoch <= op.Number && q.length() == 0 {
 			m.removeQueue(q, fx)
 		}
 	}

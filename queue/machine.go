@@ -32,6 +32,7 @@ type Machine struct {
 	retrier   retrier
 	delays    delayer
 	streams   streamWriter
+	copies    copies
 
 	op Op // the op that is being applied; reused, so that decoding allocates nothing
 }
@@ -68,6 +69,9 @@ type queueState struct {
 	dropped  bool     // some message might have the count droppedCount; stays true if the settings change
 	departed bool     // the queue was relocated, and its messages are copied to its next group
 	fence    fence    // the epoch of the queue's latest relocation, and whether it is sealed: see handover.go
+	// ages says since when the messages from the queue's former group have been ready. Each key stands for the ids up
+	// to the next key. It is nil unless the op HandOver has brought messages.
+	ages *table[int64]
 	// deaths holds each dead message's Death and Cause, by message id. It is nil while there are none.
 	deaths   *table[loggedDeath]
 	received [origins]received // remembers dead letters and tracked publishes, so that a retry adds no copy
@@ -140,6 +144,7 @@ type Info struct {
 	Number          uint64  // identifies the relocation that brought the queue to this group; 0 if it was created here
 	Epoch           uint64  // the epoch of the latest relocation that the group knows of: see handover.go
 	Sealed          bool    // being relocated: delivers nothing, and refuses numbered or deduplicated publishes
+	Frozen          bool    // changing its group: it is sealed, and changes nothing by itself: see move.go
 	GetsDeadLetters bool    // the queue has received a dead letter
 	Arriving        bool    // more messages will arrive from its former group
 	Level                   // the level of rank 0: the highest priority, or the default one of a quorum queue
@@ -172,6 +177,7 @@ func NewMachine() *Machine {
 	m.retrier = retrier{current: &m.current}
 	m.delays = delayer{current: &m.current, entries: &m.entries, keys: &m.keys, retrier: &m.retrier}
 	m.streams = streamWriter{current: &m.current, queues: &m.queues, sessions: &m.sessions, trimDue: math.MaxInt64}
+	m.copies = copies{current: &m.current, entries: &m.entries, held: newQueueSet(&m.pools)}
 	return m
 }
 
@@ -192,7 +198,7 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 		ID: q.id, Settings: q.settings, Messages: uint64(q.messages.live), Bytes: q.bytes,
 		Number: q.number(), Arriving: q.arriving(), AwaitsDelayed: q.awaitsDelayed(), Level: q.Level, Lower: slices.Clone(q.lower),
 	}
-	info.Epoch, info.Sealed = q.fence.epoch, q.fence.sealed
+	info.Epoch, info.Sealed, info.Frozen = q.fence.epoch, q.fence.sealed, q.fence.frozen
 	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	if q.stream != nil {
 		// Info.Published counts the queue's messages by their last id. A stream has no message ids, so its next offset

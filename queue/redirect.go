@@ -37,21 +37,26 @@ func EachPublish(ops []byte, fn func(*PublishOp)) error {
 	var op Op
 	b := batchOfOps(ops)
 	for start := 0; b.NextOp(&op); start = b.ops.Offset() {
-		p := PublishOp{Queues: make([]entry.QueueID, op.Queues())}
-		for i := range p.Queues {
-			p.Queues[i] = op.QueueAt(i)
-		}
-		// An enqueue ends with: queue count | queue ids | content size | content. op.Offset is the start of the
-		// content, so count back from there to the end of the ids (behind), and to the start of the count (before).
-		behind := int(op.Offset) - uvarintSize(uint64(op.Size))
-		before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
-		p.head, p.tail = ops[start:before], ops[behind:b.ops.Offset()]
-		if op.Sequence > 0 {
-			p.producer = originSize(p.head)
-		}
-		fn(&p)
+		fn(publishOpOf(&op, ops, start, b.ops.Offset()))
 	}
 	return b.Err()
+}
+
+// publishOpOf takes apart an enqueue that was decoded from ops[start:end].
+func publishOpOf(op *Op, ops []byte, start, end int) *PublishOp {
+	p := &PublishOp{Queues: make([]entry.QueueID, op.Queues())}
+	for i := range p.Queues {
+		p.Queues[i] = op.QueueAt(i)
+	}
+	// An enqueue ends with: queue count | queue ids | content size | content. op.Offset is the start of the
+	// content, so count back from there to the end of the ids (behind), and to the start of the count (before).
+	behind := int(op.Offset) - uvarintSize(uint64(op.Size))
+	before := behind - len(op.queues) - uvarintSize(uint64(len(p.Queues)))
+	p.head, p.tail = ops[start:before], ops[behind:end]
+	if op.Sequence > 0 {
+		p.producer = originSize(p.head)
+	}
+	return p
 }
 
 // originSize returns the size of an enqueue's prefix: the ops before it that name its producer and sequence.

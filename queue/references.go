@@ -47,6 +47,9 @@ func (m *Machine) References() *References {
 			r.delayed = append(r.delayed, imageOf(&q.delayed.messages).chunks...)
 		}
 	}
+	for _, c := range m.copies.held.byID {
+		r.ready = append(r.ready, imageOf(&c.messages).chunks...)
+	}
 	return r
 }
 

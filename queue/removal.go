@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"iter"
 	"math"
 	"slices"
 
@@ -117,12 +118,16 @@ func (rm *remover) removeByDeliveryCount(dq *dispatchQueue, in entry.Range) {
 	})
 }
 
-// openInherited prepares a new leader's dispatcher. It sets the timers for delays, pauses and expired keys. It also
+// openInherited prepares the queues that a new leader finds, or that another group has handed over. It sets the timers for delays, pauses and expired keys. It also
 // creates the dispatcher's state for the queues that have paused messages, or in which an earlier leader may have
 // left removals unfinished. It sorts those queues by id to keep simulations deterministic.
-func (d *Dispatcher) openInherited() {
+func (d *Dispatcher) openInherited(ids iter.Seq[entry.QueueID]) {
 	var queues []entry.QueueID
-	for id, q := range d.machine.queues.byID {
+	for id := range ids {
+		q := d.machine.queues.find(id)
+		if q == nil {
+			continue
+		}
 		if q.delayed != nil || q.retries != nil {
 			d.timers.scheduleDue(id)
 		}

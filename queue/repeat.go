@@ -16,7 +16,7 @@ func (m *Machine) repeatResults(fx *Effects) {
 		refused, known := s.refused.has(b.Seq, uint32(ordinal))
 		r := repeatedOp{op: op, ordinal: ordinal, refused: refused, forgotten: !known}
 		switch op.Kind {
-		case TakeOver, InEpoch:
+		case TakeOver, HandOver, InEpoch:
 			m.checkEpoch(ordinal, op, fx)
 		case Append, AppendClaimed:
 			r.answerAppend(m.queues.find(op.Queue), fx)

@@ -65,6 +65,9 @@ func (m *Machine) restore(in *blockReader) {
 		m.receipts.count(q, 1)
 		previous = id
 	}
+	if version >= copiesVersion {
+		m.copies.restore(in)
+	}
 	// Read the times of the log entries, from which a queue's TTL counts. Each of those entries must still hold a
 	// message (m.Live).
 	readTable(in, &m.entries.times, m.Live, in.time)
@@ -311,6 +314,7 @@ type blockReader struct {
 	source  *bufio.Reader // nil once the last block has been read
 	start   int64         // offset of the current block in the stream
 	readErr error
+	shift   int64 // nanoseconds from the clock of the writing group to that of the reading one: see groupTime
 }
 
 // next returns the decoder, and ensures that it has at least maxField unread bytes unless the stream

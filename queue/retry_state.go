@@ -284,7 +284,7 @@ func (q *queueImage) retryState(id uint64, now int64) RetryState {
 func (rt *retrier) restore(in *blockReader, q *queueState) {
 	r := rt.retriesOf(q)
 	readTable(in, &r.acquired, q.has, func() uint32 { return uint32(in.atMost(math.MaxUint16)) })
-	readTable(in, &r.ends, func(id uint64) bool { return q.acquired(id) > 0 }, in.time)
+	readTable(in, &r.ends, func(id uint64) bool { return q.acquired(id) > 0 }, in.groupTime)
 	r.rebuildOrder()
 	if r.acquired.live == 0 {
 		in.fail("retries")

@@ -159,6 +159,9 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 	d.timers.keysApplied(fx)
 	d.reportsApplied(fx)
 	d.removeOverflowed(fx)
+	if len(fx.HandedOver) > 0 {
+		d.openInherited(slices.Values(fx.HandedOver))
+	}
 	d.arrived(fx)
 	for i := range fx.Paused {
 		d.holdNewlyPaused(&fx.Paused[i])

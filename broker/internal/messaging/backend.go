@@ -52,12 +52,12 @@ type Group interface {
 	Detach(id queue.ConsumerID, done func())
 	// Call sends a request to the leader. The callback gets the reply, or nil if the broker stops.
 	Call(m *gateway.Message, answer func(*gateway.Message))
-	// Leave is like Detach, for a consumer that follows its relocated queue to the new group. The old group doesn't
-	// treat that as a cancel: it neither auto-deletes the queue nor chooses another single active consumer.
-	Leave(id queue.ConsumerID, done func())
-	// Precedence returns a consumer's rank in the line to become its queue's single active consumer, so that the
-	// consumer can keep that rank in another group: see queue.Consumer.
+	// Precedence returns a consumer's rank in the line to become its queue's single active consumer: see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
+	// IsElsewhere reports whether a queue is held, or has moved. The other methods then follow it to its new group.
+	IsElsewhere(entry.QueueID) bool
+	// Locate returns where a message's body is after its queue has moved. It waits for the leader.
+	Locate(context.Context, entry.QueueID, entry.MessageID) (in entry.GroupID, ref entry.Ref, found bool)
 	// Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the argument
 	// "written" lists those messages, and Credit settles them.
 	Credit(id queue.ConsumerID, n int, written []entry.Range)

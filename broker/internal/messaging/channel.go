@@ -187,7 +187,7 @@ func (ch *Channel) release(done func()) {
 	// The countdown has one step for each group, and one for the dead letters.
 	wait := base.NewCountdown(len(groups)+1, done)
 	for _, b := range groups {
-		b.group.EndChannel(ch.id, failed[b], ch.conn.life.sentAway.Load(), wait.Done)
+		b.group.EndChannel(ch.id, failed, ch.conn.life.sentAway.Load(), wait.Done)
 	}
 	ch.conn.inFlight.afterDeadLetters(ch, wait.Done)
 }

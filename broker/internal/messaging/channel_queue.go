@@ -28,17 +28,13 @@ type channelQueue struct {
 	get     bool            // the messages came from Get, to which prefetch does not apply
 	stream  *streamConsumer // nil unless the queue is a stream; never changes
 	// These fields serve the consumer timeout, and never change.
-	subscription subscription // identifies the consumer or the Get, even across relocations
+	subscription subscription // identifies the consumer or the Get
 	ownTimeout   any          // the consumer's argument x-consumer-timeout
 	// The next two fields depend on the queue's policies. They were computed for the value in the field "policies",
 	// and readPolicies renews them when that value is outdated.
 	deduplicates bool
 	early        bool // settlements may take effect before their fsync
 	policies     *policies.Applied
-	// The field "moved" caches whether the queue has begun to leave the buffer's group (hasRelocated). It is valid
-	// while Metadata.Relocations, which changes at each step of any relocation, equals the field "relocations".
-	moved       bool
-	relocations uint64
 
 	window *window // enforces the consumer's prefetch; set before the first delivery
 	pace   ackPace // detects a stuck consumer; guarded by the mutex of channel.unacked
@@ -81,8 +77,8 @@ func (ch *Channel) getterQueue(q *topology.Queue, b *groupBuffer) *channelQueue 
 	return s
 }
 
-// newChannelQueue returns the state for a consumer with the given first id and arguments, or for Get if the id is 0.
-// A consumer gets a new id at each relocation, so only its first id names it for good. When the channel first uses
+// newChannelQueue returns the state for a consumer with the given id and arguments, or for Get if the id is 0.
+// When the channel first uses
 // b's group, the channel's shared prefetch limit is sent to that group.
 func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.ConsumerID, arguments amqp.Table) *channelQueue {
 	if !slices.Contains(ch.groups, b) {
@@ -107,6 +103,9 @@ func (s *channelQueue) readPolicies() {
 	// Only a classic queue without deduplication may settle before the fsync, and never for a link.
 	s.early = routing.PromisesNothing(s.queue) && !s.channel.conn.isLink
 }
+
+// hasMoved reports whether the gateway passes the queue's settlements on to another group, now or after a hold.
+func (s *channelQueue) hasMoved() bool { return s.buffer.group.IsElsewhere(s.queue.ID) }
 
 // deadLetters reports whether the queue currently has a dead-letter exchange.
 func (s *channelQueue) deadLetters() bool {

@@ -49,7 +49,7 @@ type Connection struct {
 	// All goroutines share these parts too. Each has a lock of its own, or only atomic fields.
 	life       lifecycle       // the state, and the ways to end
 	channels   channelSet      // the channels
-	supervisor supervisor      // overdue consumers, and consumers whose queues are relocated or deleted
+	supervisor supervisor      // overdue consumers, and consumers whose queues are deleted
 	stalls     stalls          // notices a hangup while the socket is not read
 	holding    holding         // the memory of unfinished requests
 	exclusive  exclusiveQueues // whether queues end with the connection
@@ -201,8 +201,7 @@ func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
 func (c *Connection) Flush() { c.submitter.flushAndCount() }
 
-// Attend does the work for which Peer.Interrupt was called. Consumers follow their relocated queues, and
-// those that have timed out end.
+// Attend does the work for which Peer.Interrupt was called. The consumers that have timed out end.
 func (c *Connection) Attend() { c.supervisor.attend() }
 
 // MustPause reports whether the reader must call Pause before it handles its next piece of input.

@@ -159,22 +159,18 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 	s.widenCredit()
 	// Start the checks of the consumer timeout.
 	c.supervisor.watch(s.timeout())
-	var err error
-	// The queue may be relocated meanwhile. If the attempt fails for that reason, retarget switches to the new group
-	// and asks for another attempt.
-	for again := true; again; again = s.retarget(err) {
-		result := make(chan error, 1)
-		s.channelQueue.buffer.group.Attach(s.spec(), &s.channelQueue.buffer.receiver, func(err error) {
-			if err == nil {
-				started(s.tag)
-			}
-			result <- err
-		})
-		select {
-		case err = <-result:
-		case <-ctx.Done():
-			err = ctx.Err()
+	result := make(chan error, 1)
+	s.channelQueue.buffer.group.Attach(s.spec(), &s.channelQueue.buffer.receiver, func(err error) {
+		if err == nil {
+			started(s.tag)
 		}
+		result <- err
+	})
+	var err error
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+		err = ctx.Err()
 	}
 	if err == nil {
 		if c.isObserved() {
@@ -190,6 +186,18 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		return topology.QueueInExclusiveUse(s.queue.Vhost, s.queue.Name)
 	}
 	return declare.OrNoSuchQueue(err, s.queue)
+}
+
+// spec returns the description of the consumer for its group.
+func (s *consumer) spec() queue.Consumer {
+	c := s.channel.conn
+	return queue.Consumer{
+		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
+		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
+		OfLink:       c.isLink,
+		NeedsDurable: c.isLink || s.identities != nil,
+		Pulls:        s.channel.pull != nil && s.stream == nil,
+	}
 }
 
 // economize saves memory while the broker has many consumers or much unread output. Each consumer after a

@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -92,40 +91,6 @@ func (cs *consumerSet) unregister(id queue.ConsumerID) {
 	}
 }
 
-// transferTag serves a relocation, in which the consumer "next" replaces the consumer s in the queue's new group. It
-// registers the replacement under the tag of s. It returns false if s was cancelled meanwhile.
-func (cs *consumerSet) transferTag(s, next *consumer) bool {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	if s.channel.out.tags[s.tag] != s {
-		return false
-	}
-	next.isAnnounced = s.isAnnounced
-	cs.register(next)
-	return true
-}
-
-// forgetReplaced removes a consumer after its last delivery. The tag stays for its replacement.
-func (cs *consumerSet) forgetReplaced(s *consumer) {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	cs.unregister(s.id)
-}
-
-// setPlace points a registered consumer at its queue's new group.
-func (cs *consumerSet) setPlace(s *consumer, q *topology.Queue, to *channelQueue) {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	s.queue, s.channelQueue = q, to
-}
-
-// placeOf returns a consumer's queue, and the group in which the consumer expects that queue.
-func (cs *consumerSet) placeOf(s *consumer) (*topology.Queue, entry.GroupID) {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	return s.queue, s.channelQueue.buffer.id
-}
-
 // consumerByID returns nil if no consumer has the id.
 func (cs *consumerSet) consumerByID(id queue.ConsumerID) *consumer {
 	cs.outbox.Lock()
@@ -140,8 +105,7 @@ func (cs *consumerSet) consumerByTag(ch *Channel, tag string) *consumer {
 	return ch.out.tags[tag]
 }
 
-// consumerOf returns the consumer with acks that serves a subscription now, or nil. A relocation replaces a
-// consumer, but its subscription stays the same.
+// consumerOf returns the consumer with acks that serves a subscription, or nil.
 func (cs *consumerSet) consumerOf(ch *Channel, of subscription) *consumer {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
@@ -175,18 +139,6 @@ func (cs *consumerSet) ackedQueues(ch *Channel) (all []*channelQueue) {
 		}
 	}
 	return all
-}
-
-// consumesFrom reports whether the connection has a consumer on one of the queues.
-func (cs *consumerSet) consumesFrom(queues map[entry.QueueID]bool) bool {
-	cs.outbox.Lock()
-	defer cs.outbox.Unlock()
-	for _, s := range cs.byID {
-		if queues[s.queue.ID] {
-			return true
-		}
-	}
-	return false
 }
 
 // maxSearchedConsumers bounds the search of mayConsumeFrom, which runs under the outbox's lock whenever a client

@@ -17,7 +17,7 @@ import (
 // deliver queues a group's deliveries. The epoch says how often this process had been paused, for example by SIGSTOP,
 // when they arrived. After a later pause, the writer must check that they are still owned: see stale.go. Called on the
 // group's goroutine.
-func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
+func (cs *consumerSet) deliver(deliveries []queue.Delivery, from entry.GroupID, epoch uint32) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
 	var to *consumer
@@ -30,7 +30,7 @@ func (cs *consumerSet) deliver(deliveries []queue.Delivery, epoch uint32) {
 			}
 		}
 		next := delivery{
-			to: to, message: d.Message, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
+			to: to, message: d.Message, group: from, ref: d.Ref, epoch: epoch, annotations: d.Annotations,
 			deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
 		}
 		// If the channel has a shared prefetch, a delivery that needs an ack counts toward it. The method offer queues
@@ -68,7 +68,7 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 	d := r.Delivery
 	cs.outbox.PutDelivery(delivery{
 		to: s, message: d.Message, ref: d.Ref, deliveries: d.Deliveries, acquired: d.Acquired, redelivered: d.Redelivered,
-		remaining: declare.Count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
+		group: r.Group, remaining: declare.Count32(r.Remaining), epoch: r.Epoch, annotations: d.Annotations,
 	})
 }
 

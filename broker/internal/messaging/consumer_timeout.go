@@ -129,7 +129,7 @@ func (ch *Channel) watchCancel(why *amqp.Error, timedOut bool) {
 // goroutine.
 func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	c := s.channel.conn
-	q, _ := c.consumers.placeOf(s)
+	q := s.queue
 	if !unseen || q.Group == c.service.metadata.MemoryGroup() {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (s *consumer) whyLost(unseen bool) *amqp.Error {
 
 // takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
 func (ch *Channel) takeBack(sub subscription) {
-	for from, ranges := range ch.unacked.expire(sub) { // After a relocation, the messages are in two groups.
+	for from, ranges := range ch.unacked.expire(sub) { // Gets before and after a move use two channelQueues.
 		from.traceTimeout(ranges)
 		from.buffer.group.Submit(&gateway.Submission{
 			Ops: queue.AppendReturn(raftgroup.TakeOps(), sub.queue, queue.TimedOut, ranges), NoTimeout: true,

@@ -17,10 +17,11 @@ type delivery struct {
 	message     entry.MessageID
 	ref         entry.Ref
 	annotations entry.Annotations
-	deliveries  uint32 // the message's earlier requeues that count as failed deliveries
-	remaining   uint32 // for Get, the messages left in the queue; for a stream's chunk, its messages
-	epoch       uint32 // how often this process had been paused when the delivery arrived: see stale.go
-	acquired    uint16 // all its requeues, even after a consumer timeout; 0 if the queue has not kept this count
+	group       entry.GroupID // its log has the body; 0 for a stream's message
+	deliveries  uint32        // the message's earlier requeues that count as failed deliveries
+	remaining   uint32        // for Get, the messages left in the queue; for a stream's chunk, its messages
+	epoch       uint32        // how often this process had been paused when the delivery arrived: see stale.go
+	acquired    uint16        // all its requeues, even after a consumer timeout; 0 if the queue has not kept this count
 	redelivered bool
 	// isEnd marks the answer to Cancel, which is queued after the consumer's last delivery.
 	// Such a delivery has no message.
@@ -79,5 +80,5 @@ func (u *upcoming) At(i int) (entry.GroupID, entry.Ref, bool) {
 	if d.isEnd || d.to.stream != nil {
 		return 0, entry.Ref{}, false
 	}
-	return d.to.channelQueue.buffer.id, d.ref, true
+	return d.group, d.ref, true
 }

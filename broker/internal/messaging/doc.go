@@ -88,7 +88,7 @@
 //	clientInfo        the client's names and settings, which never change (client.go)
 //	lifecycle         the state, and the ways to leave the state Running
 //	channelSet        the channels
-//	supervisor        ends overdue consumers, and follows queues that are relocated or deleted
+//	supervisor        ends overdue consumers, and those whose queues are deleted
 //	stalls            notices that the client hangs up while its socket is not read
 //	holding           the memory of unfinished messages and transactions
 //	exclusiveQueues   whether queues end with the connection

@@ -128,9 +128,9 @@ func (b *groupBuffer) flushIfFull() {
 // or bytes are in flight.
 func (b *groupBuffer) flush() {
 	b.submitAnnotations()
-	// A submission with acks for a relocated queue completes only after the queue's new group has those acks too. The
+	// A submission with acks for a queue that has moved completes only after the queue's new group has those acks. The
 	// confirms of the buffered publishes must not wait for that, so the publishes go first, and alone.
-	if b.published > 0 && slices.ContainsFunc(b.settled, (*channelQueue).hasRelocated) {
+	if b.published > 0 && slices.ContainsFunc(b.settled, (*channelQueue).hasMoved) {
 		b.submitOps(settledOps{})
 	}
 	settled := b.appendSettled()
@@ -140,10 +140,9 @@ func (b *groupBuffer) flush() {
 // settledOps describes the settlements among a buffer's ops. The zero value stands for none.
 type settledOps struct {
 	settlements []gateway.Settlement
-	relocated   []relocatedAcks // the acks that must follow their queue to another group
-	ackers      []*Channel      // the channels whose close must wait for the submission
-	requeues    bool            // some message goes back to its queue
-	needsFsync  bool            // some settlement must not take effect before its fsync
+	ackers      []*Channel // the channels whose close must wait for the submission
+	requeues    bool       // some message goes back to its queue
+	needsFsync  bool       // some settlement must not take effect before its fsync
 }
 
 // appendSettled appends the settlements of the queues in b.settled to the ops, and empties that list.
@@ -156,7 +155,6 @@ func (b *groupBuffer) appendSettled() (all settledOps) {
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
 		}
-		all.relocated = s.appendRelocated(all.relocated)
 		b.ops, all.settlements = s.appendOps(b.ops, all.settlements, &b.submitter.cpu.slot, b.submitter.tally)
 	}
 	clear(b.settled)
@@ -169,7 +167,7 @@ func (b *groupBuffer) submitOps(settled settledOps) {
 	if len(b.ops) == 0 {
 		return
 	}
-	s := &submission{confirms: b.confirms, unproved: b.unproved, relocated: settled.relocated, ackers: settled.ackers}
+	s := &submission{confirms: b.confirms, unproved: b.unproved, ackers: settled.ackers}
 	s.Submission = gateway.Submission{Ops: b.ops, Quorum: b.quorum, Settlements: settled.settlements, Delays: b.delays}
 	// If no leader applies the submission in time, its publishes with confirms are nacked, unless one is patient. The
 	// gateway may drop the submission only if such nacks tell the client of the loss. It must never drop settlements.

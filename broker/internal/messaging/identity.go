@@ -43,11 +43,6 @@ func identitiesFor(arguments amqp.Table) *identities {
 func (s *Service) identifies() bool { return s.config.SyncsAlways }
 
 // follow brings the fields up to date with the topology.
-//
-// A relocation normally seals the queue, so that its old group delivers nothing more. A relocation that began at an old
-// format level doesn't. The old and the new group may then give one id to different messages. If the queue later
-// returned to the old group, those messages could have the same identity. So once such a relocation has begun, the old
-// group's deliveries get no identity.
 func (ids *identities) follow(to *consumer) {
 	service := to.channel.conn.service
 	version := service.metadata.Version()
@@ -58,10 +53,6 @@ func (ids *identities) follow(to *consumer) {
 	service.metadata.View(func(s *topology.State) {
 		q := s.QueueByID(to.queue.ID)
 		ids.available = service.identifies() && q != nil
-		if ids.available && q.Epoch == 0 { // Only a relocation that seals the queue sets Epoch.
-			// The queue must be in the consumer's group, and not about to enter another one (Next).
-			ids.available = q.Group == to.channelQueue.buffer.id && q.Next == 0
-		}
 		if members := s.Members(); members != nil {
 			for i := range members.Brokers {
 				if members.Brokers[i].Lost {
@@ -78,7 +69,7 @@ func (ids *identities) follow(to *consumer) {
 func (w *writer) identifiedContent(d *delivery) (content entry.Content, err error) {
 	ids := d.to.identities
 	ids.follow(d.to)
-	id := entry.Identity{Queue: d.to.queue.ID, Group: d.to.channelQueue.buffer.id, LostBrokers: ids.lostBrokers, Message: d.message}
+	id := entry.Identity{Queue: d.to.queue.ID, Group: d.group, LostBrokers: ids.lostBrokers, Message: d.message}
 	available := ids.available
 	// For a queue on disk, the identity includes the session of a gateway that submitted to the message's log entry.
 	// A queue in memory has no log entries.

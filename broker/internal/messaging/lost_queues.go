@@ -28,7 +28,7 @@ func (s *Service) QueuesLost(queues []*topology.Queue) {
 	}
 	for _, c := range s.connections.unsorted() {
 		for _, consumer := range c.consumers.allConsumers() {
-			if q, _ := c.consumers.placeOf(consumer); shared[q.ID] {
+			if q := consumer.queue; shared[q.ID] {
 				c.closeForLost(q)
 			}
 		}

@@ -67,8 +67,7 @@ type Puller interface {
 // pullCredit is the account of a channel's one consumer that pulls. The writer owns it.
 type pullCredit struct {
 	Puller
-	consumer  *consumer // nil until it is attached; a relocation replaces it
-	former    *consumer // a replaced consumer, whose held-back deliveries come first
+	consumer  *consumer // nil until it is attached
 	credit    Credit
 	drain     bool // the latest SetCredit has asked to drain
 	answerDue bool // the client still waits for Puller.AppendCredit
@@ -137,24 +136,16 @@ func (s *consumer) mayAnswer() bool {
 	return !l.drain && s.granted <= l.left()
 }
 
-// isCurrent reports whether the consumer may get its channel's credit. After a relocation, the new consumer gets
-// none while the writer holds back deliveries of the former one (the field heldBack counts them).
-func (s *consumer) isCurrent() bool {
-	l := s.channel.pull
-	return l.consumer == s && (l.former == nil || l.former.heldBack == 0)
-}
+// isCurrent reports whether the consumer may get its channel's credit.
+func (s *consumer) isCurrent() bool { return s.channel.pull.consumer == s }
 
 // beginPulling makes an attached consumer the one that gets its channel's credit. Safe from any goroutine.
-// REQUIRES: the consumer that it replaces gets no more deliveries.
 func (s *consumer) beginPulling() {
 	ch := s.channel
 	if ch.pull == nil {
 		return
 	}
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
-		if old := ch.pull.consumer; old != nil && old.heldBack > 0 {
-			ch.pull.former = old
-		}
 		ch.pull.consumer = s
 		return ch.ResumeCredit(dst)
 	})
@@ -231,12 +222,10 @@ func (s *consumer) reclaim(drain bool) {
 	}
 }
 
-// afterPull runs after each written batch. It renews the group's credit. It also queues ResumeCredit if an answer is ready,
-// or if the consumer's replacement may begin.
+// afterPull runs after each written batch. It renews the group's credit. It also queues ResumeCredit if an answer is ready.
 func (s *consumer) afterPull() {
 	s.regulate()
-	replacementMayBegin := s == s.channel.pull.former && s.heldBack == 0
-	if s.mayAnswer() || replacementMayBegin {
+	if s.mayAnswer() {
 		s.channel.conn.SendInOrder(0, s.channel.ResumeCredit)
 	}
 }

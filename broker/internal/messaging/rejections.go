@@ -15,11 +15,6 @@ import (
 
 // rejections collects the messages that a channel rejects for dead-lettering, and preserves their
 // order per queue. Only the channel's owner uses this type.
-//
-// Each group keeps its own messages in order. That is not enough after a queue is relocated, because a channel can then
-// hold the queue's messages from two groups. Suppose that it rejects the messages A and B from the former group, and
-// then C from the new one. That makes two runs, and the second has the flag "waits". handOver passes C on only after A
-// and B are dead-lettered. Otherwise the new group could publish C first.
 type rejections struct {
 	pending []*rejection                 // rejections not yet sent to their groups, in order
 	latest  map[entry.QueueID]*rejection // each queue's latest rejection, sent or pending
@@ -29,19 +24,13 @@ type rejections struct {
 type rejection struct {
 	from     *channelQueue
 	messages []entry.Range // nil once the messages are handed to their group
-	waits    bool          // the queue's previous rejection went to another group and must finish first
 }
 
 // add appends a message to its queue's latest run, or to a new one.
 func (r *rejections) add(from *channelQueue, message entry.MessageID) {
 	run := r.latest[from.queue.ID]
-	switch {
-	case run == nil:
-		run = r.beginRun(from)
-	case run.from.buffer != from.buffer: // The latest run is for another group.
-		run = r.beginRun(from)
-		run.waits = true
-	case run.messages == nil: // The latest run is handed over already.
+	// A channel reaches a queue through two buffers if it has used the queue before and after a move.
+	if run == nil || run.messages == nil || run.from.buffer != from.buffer {
 		run = r.beginRun(from)
 	}
 	run.messages = entry.AppendID(run.messages, message)
@@ -57,15 +46,10 @@ func (r *rejections) beginRun(from *channelQueue) *rejection {
 	return run
 }
 
-// handOver hands the pending rejections to their groups. Before a run with the flag "waits", it waits for all dead
-// letters of the connection, which include the queue's previous run. The slot is the calling goroutine's turn to use a
-// CPU, and is released while handOver waits.
+// handOver hands the pending rejections to their groups. The slot is the calling goroutine's turn to use a CPU, and is
+// released while handOver waits.
 func (r *rejections) handOver(slot *slots.Slot) {
 	for _, p := range r.pending {
-		if p.waits {
-			c := p.from.channel.conn
-			c.stalls.wait(slot, c.inFlight.awaitDeadLetters)
-		}
 		p.from.buffer.submitAnnotations() // The annotations must reach the group before their messages are dead-lettered.
 		p.from.buffer.deadLetter(p.from.channel, p.from.queue, p.messages, slot)
 		p.messages = nil
@@ -102,10 +86,9 @@ func (f *inFlight) beginDeadLetters(ch *Channel, size int) {
 }
 
 // endDeadLetters undoes beginDeadLetters. After the channel's last rejection, it calls the callbacks of
-// afterDeadLetters. If the flag "failed" is set, the next Connection.AwaitStored returns false.
-func (f *inFlight) endDeadLetters(ch *Channel, size int, failed bool) {
+// afterDeadLetters.
+func (f *inFlight) endDeadLetters(ch *Channel, size int) {
 	f.outbox.Lock()
-	f.failed = f.failed || failed
 	f.windows.Release(&f.windows.DeadLetters, size)
 	waiting := ch.out.deadLetters.finishOne()
 	f.outbox.Unlock()
@@ -125,14 +108,5 @@ func (f *inFlight) afterDeadLetters(ch *Channel, done func()) {
 	f.outbox.Unlock()
 	if !waits {
 		done()
-	}
-}
-
-// awaitDeadLetters waits until the messages that the connection has handed over are dead-lettered.
-func (f *inFlight) awaitDeadLetters() {
-	f.outbox.Lock()
-	defer f.outbox.Unlock()
-	for f.windows.DeadLetters.Count > 0 && !f.outbox.MustNotWait() {
-		f.outbox.Wait()
 	}
 }

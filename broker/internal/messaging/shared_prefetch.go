@@ -57,8 +57,7 @@ func (s *sharedPrefetch) sendAllTo(to *consumer, o *output) {
 	}
 }
 
-// remove removes and returns the parked deliveries for a consumer tag. After a relocation, some of them may be
-// for the consumer that had the tag in the queue's former group.
+// remove removes and returns the parked deliveries for a consumer tag.
 func (s *sharedPrefetch) remove(tag string) (removed []delivery) {
 	kept := s.parked[:0]
 	for _, d := range s.parked {

@@ -15,14 +15,13 @@ import (
 // submission is a gateway.Submission in flight, with the publishes that it confirms.
 type submission struct {
 	gateway.Submission
-	buffer    *groupBuffer
-	size      int    // the bytes that it reserves in the flow-control windows
-	number    uint64 // counts the reader's submissions from 1, so that a goroutine can wait for the first n (mark.go)
-	confirms  []confirmRange
-	unproved  routing.UnprovedRoutes // the routes that must be checked before the answer
-	relocated []relocatedAcks        // the acks that must also go to their queue's new group before the answer
-	ackers    []*Channel             // the channels whose close waits for these acks: see unstoredAcks
-	result    func(txResult)         // receives a transaction's result, on the group's goroutine
+	buffer   *groupBuffer
+	size     int    // the bytes that it reserves in the flow-control windows
+	number   uint64 // counts the reader's submissions from 1, so that a goroutine can wait for the first n (mark.go)
+	confirms []confirmRange
+	unproved routing.UnprovedRoutes // the routes that must be checked before the answer
+	ackers   []*Channel             // the channels whose close waits for these acks: see unstoredAcks
+	result   func(txResult)         // receives a transaction's result, on the group's goroutine
 	// needsQueue makes the submission fail if a publish finds all its queues deleted. Only transactions set it: see
 	// txPart.needsQueue.
 	needsQueue bool
@@ -61,7 +60,7 @@ type verdict struct {
 	provisional bool // the submission has succeeded before the disks of a majority have it
 }
 
-// foundSealed reports whether a sealed queue has refused a publish: see queue.AppendSeal.
+// foundSealed reports whether a publish was refused because its queue is changing its group.
 func foundSealed(r queue.OpResult) bool { return r.Code == queue.Relocating }
 
 func foundNoQueue(r queue.OpResult) bool { return r.Code == queue.NoQueue }
@@ -94,7 +93,7 @@ func (s *submission) complete(o raftgroup.Outcome) {
 
 // needsOtherBrokers reports whether awaitOtherBrokers has anything to do.
 func (s *submission) needsOtherBrokers(o *raftgroup.Outcome) bool {
-	return len(s.relocated) > 0 || s.mayHaveMissedNewQueue(o) || !s.unproved.IsProved()
+	return s.mayHaveMissedNewQueue(o) || !s.unproved.IsProved()
 }
 
 // mayHaveMissedNewQueue reports whether a publish has named its queue (through the default exchange), and a queue has
@@ -106,10 +105,6 @@ func (s *submission) mayHaveMissedNewQueue(o *raftgroup.Outcome) bool {
 // awaitOtherBrokers takes the steps between the group's success and the answer. An error fails the whole submission.
 func (s *submission) awaitOtherBrokers(o *raftgroup.Outcome) error {
 	from := s.buffer.submitter
-	// The new group of a relocated queue may have the acked messages too, so it must store the acks as well.
-	if err := from.service.forwardAcks(s.relocated); err != nil {
-		return err
-	}
 	if s.mayHaveMissedNewQueue(o) {
 		if err := s.unproved.CheckNames(from.verifier); err != nil {
 			return err
@@ -194,9 +189,5 @@ func (b *groupBuffer) deadLetter(ch *Channel, q *topology.Queue, messages []entr
 	}
 	flight := b.submitter.inFlight
 	b.submitter.cpu.stalls.wait(slot, func() { flight.beginDeadLetters(ch, size) })
-	// The callback runs when the group has answered. If the queue is being relocated, its new group may have the
-	// messages, so the rejections are sent there too.
-	b.group.DeadLetter(ch.id, q, messages, func() {
-		b.submitter.service.forwardRejections(q, messages, func(err error) { flight.endDeadLetters(ch, size, err != nil) })
-	})
+	b.group.DeadLetter(ch.id, q, messages, func() { flight.endDeadLetters(ch, size) })
 }

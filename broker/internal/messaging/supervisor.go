@@ -7,10 +7,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// supervisor handles what happens to a connection's consumers without a request from the client: a queue is deleted or
-// relocated, or a delivery is overdue, which means that it has stayed unacked for longer than its consumer timeout.
+// supervisor handles what happens to a connection's consumers without a request from the client: a queue is deleted,
+// or a delivery is overdue, which means that it has stayed unacked for longer than its consumer timeout.
 // Other goroutines notice these events. But a channel belongs to the reader, so they call attendSoon, and the reader
-// then calls attend. Except for attend and its two steps, the methods are safe from any goroutine.
+// then calls attend. Except for attend and endOverdue, the methods are safe from any goroutine.
 type supervisor struct {
 	service   *Service
 	client    *clientInfo
@@ -29,7 +29,7 @@ func (v *supervisor) attendSoon() {
 	v.peer.Interrupt()
 }
 
-// attend ends the consumers that have timed out, and reattaches those whose queues were relocated. Unless
+// attend ends the consumers that have timed out. Unless
 // attendSoon was called first, it does nothing and returns false. Only the reader may call it.
 func (v *supervisor) attend() bool {
 	called := v.outbox.TakeCall()
@@ -37,7 +37,6 @@ func (v *supervisor) attend() bool {
 		return false
 	}
 	v.endOverdue()
-	v.followRelocatedQueues()
 	return true
 }
 
@@ -47,35 +46,11 @@ func (v *supervisor) endOverdue() {
 	}
 }
 
-func (v *supervisor) followRelocatedQueues() {
-	for _, s := range v.consumers.allConsumers() {
-		if v.hasToFollow(s) {
-			s.followQueue()
-		} else if v.service.isGone(s.queue) {
-			// The queue may have been relocated and then deleted, before the consumer was attached to the new group. No
-			// group reports that deletion to the consumer, so it is reported here. An in-memory queue may have been
-			// lost with its broker instead of being deleted, which the last argument says.
-			v.consumerCancelled(s.id, s.queue.InMemory())
-		}
-	}
-}
-
-// hasToFollow reports whether a consumer's queue was relocated.
-func (v *supervisor) hasToFollow(s *consumer) bool {
-	q, at := v.consumers.placeOf(s)
-	return v.service.routing.CurrentRecord(q).Group != at
-}
-
 // consumerCancelled tells the client that its consumer's queue was deleted. A group's goroutine may call it. The flag
 // "unseen" says that no leader saw the queue end while the consumer was attached. The queue may then have been lost
 // with a broker, and not deleted.
 func (v *supervisor) consumerCancelled(id queue.ConsumerID, unseen bool) {
-	s := v.consumers.consumerByID(id)
-	switch {
-	case s == nil:
-	case v.hasToFollow(s):
-		v.attendSoon() // The queue was not deleted: it was relocated.
-	default:
+	if s := v.consumers.consumerByID(id); s != nil {
 		v.consumers.endWithoutQueue(s, unseen)
 	}
 }

@@ -77,8 +77,7 @@ type txPart struct {
 	// or acks wait for it, the quorum is at least a majority.
 	quorum      replicate.Quorum
 	settlements []gateway.Settlement
-	relocated   []relocatedAcks // the acks that must also go to their queue's new group
-	delays      bool            // some publish is delayed
+	delays      bool // some publish is delayed
 	// needsQueue makes the commit fail if a publish of this part finds all its queues deleted. It is set if some
 	// mandatory publish goes only to this group, because it is then too late to return the message. If acks depend on
 	// the publishes, takeDependent also sets it for publishes that are not mandatory (hasSolePublish).
@@ -274,7 +273,6 @@ func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tal
 	for _, s := range channelQueues {
 		p := tx.part(s.buffer)
 		p.requireMajority()
-		p.relocated = s.appendRelocated(p.relocated)
 		p.ops, p.settlements = s.appendOps(p.ops, p.settlements, slot, counted)
 	}
 	ch.prefetch.free()
@@ -359,7 +357,6 @@ func (p *txPart) submit(unproved routing.UnprovedRoutes, result func(txResult)) 
 		}}
 		if i == len(p.full) { // The settlements' ops are in the last submission.
 			s.Settlements = p.settlements
-			s.relocated = p.relocated
 		}
 		// This goroutine holds no CPU slot and has counted nothing, so it passes an empty slot and tally.
 		p.buffer.submit(s, new(slots.Slot), new(tally))

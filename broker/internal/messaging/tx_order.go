@@ -32,8 +32,8 @@ import (
 // A commit can also save the second step if one entry of one group can hold the whole transaction. The acks then go
 // into the same submission as the publishes, as dependent acks: the group applies them only if it has stored all those
 // publishes. The group may report the acks as skipped although the publishes have succeeded. That happens if the
-// gateway sends the submission a second time, and the group has forgotten its first result. The commit then submits the
-// acks again, as plain acks in the second step.
+// gateway sends the submission a second time, and the group has forgotten its first result, or if a queue has moved.
+// The commit then submits the acks again, as plain acks in the second step.
 
 // leavingGrace is how long the settlements still wait for their publishes, after the client has left.
 const leavingGrace = time.Second
@@ -72,12 +72,11 @@ func (tx *transaction) takeDependent(s *Service) (later *transaction) {
 func (s txSettlement) removes() bool { return s.to == Acked || s.to == Rejected }
 
 // fitsOneEntry reports whether the publishes form one submission, and its group can take each settlement as a
-// dependent ack. These settlements have no dependent form: a rejection, a requeue, the ack of a stream's message,
-// and an ack that must follow its queue to another group.
+// dependent ack. These settlements have no dependent form: a rejection, a requeue, and the ack of a stream's message.
 func (tx *transaction) fitsOneEntry() bool {
 	needsOwnEntry := func(settled txSettlement) bool {
 		from := settled.delivery.channelQueue
-		return from.buffer != tx.parts[0].buffer || settled.to != Acked || from.stream != nil || from.hasRelocated()
+		return from.buffer != tx.parts[0].buffer || settled.to != Acked || from.stream != nil
 	}
 	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsOwnEntry)
 }

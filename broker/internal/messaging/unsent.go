@@ -16,23 +16,19 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // open, so the queue could deliver them to it again.
 func (ch *Channel) ReleaseAtClose() { ch.releases = true }
 
-// failedDeliveries returns, for each of the channel's groups, the deliveries that count as failed: the unacked ones,
+// failedDeliveries returns the channel's deliveries that count as failed: the unacked ones,
 // and those that only the open transaction has settled. It costs O(unacked).
-func (ch *Channel) failedDeliveries() map[*groupBuffer]gateway.Failed {
+func (ch *Channel) failedDeliveries() gateway.Failed {
 	if len(ch.groups) == 0 {
 		return nil
 	}
-	// Each group gets at least an empty set, because a nil set would stand for all messages.
-	failed := make(map[*groupBuffer]gateway.Failed, len(ch.groups))
-	for _, b := range ch.groups {
-		failed[b] = gateway.Failed{}
-	}
+	failed := gateway.Failed{} // A nil set would stand for all messages.
 	if ch.releases {
 		return failed
 	}
 	add := func(d unackedDelivery) {
-		if from := d.channelQueue; from.stream == nil && failed[from.buffer] != nil {
-			failed[from.buffer].Add(from.queue.ID, d.message)
+		if from := d.channelQueue; from.stream == nil {
+			failed.Add(from.queue.ID, d.message)
 		}
 	}
 	if ch.transactions.open != nil {

@@ -15,9 +15,8 @@ import (
 // the only way in which its client can learn that the message won't come again.
 //
 // A closing channel calls Group.EndChannel, but the answer to that call doesn't prove that the acks are stored, for
-// three reasons. A gateway that has no leader answers the call itself. A standalone broker answers it before its fsync.
-// And the acks for a relocated queue may still be on their way to the queue's new group. Connection.AwaitStored would
-// prove it, but would also wait for the groups of all other channels.
+// two reasons. A gateway that has no leader answers the call itself. A standalone broker answers it before its fsync.
+// Connection.AwaitStored would prove it, but would also wait for the groups of all other channels.
 //
 // So each channel counts its submissions with acks, and its close waits for them. A submission is provisional if it has
 // succeeded, but a power failure may still undo it. If a submission has failed or is provisional, the close sends its
@@ -46,13 +45,8 @@ func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
 // complete takes the outcome of a submission with acks. v.nacksAll says that the submission has failed.
 func (u *unstoredAcks) complete(s *submission, v verdict) {
 	u.inFlight.Add(-1)
-	switch {
-	case v.nacksAll && len(s.relocated) > 0:
-		// These acks must also reach their queue's new group, but the acks of a failed submission are not forwarded.
-		u.lost = true
-	case (v.nacksAll || v.provisional) && !slices.Contains(u.doubtful, s.buffer):
-		// A submission that has failed with a timeout still goes to its group, so a barrier can prove that its acks are
-		// stored.
+	// A submission that has failed with a timeout still goes to its group, so a barrier can prove that its acks are stored.
+	if (v.nacksAll || v.provisional) && !slices.Contains(u.doubtful, s.buffer) {
 		u.doubtful = append(u.doubtful, s.buffer)
 	}
 }

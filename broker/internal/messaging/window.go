@@ -3,18 +3,14 @@ package messaging
 import "sync/atomic"
 
 // window counts a consumer's unacked deliveries, and enforces its prefetch when its group can't. The group doesn't
-// count two kinds of messages that the client still holds: those from the queue's former group, and those that the
-// group has requeued during a network partition. So the group delivers too many. The writer holds the excess back
-// until the client has settled others.
-//
-// When a queue is relocated, a new consumer replaces the old one, and inherits the window. The nil window has no
-// limit.
+// count the messages that it has requeued during a network partition, although the client still holds them. So the group
+// delivers too many. The writer holds the excess back until the client has settled others. The nil window has no limit.
 type window struct {
 	limit   int32
 	unacked atomic.Int32
 	lifted  atomic.Bool // the consumer is ending, so the limit does not apply: see liftWindow
-	// The flag "holds" is set while a delivery is held back. Later deliveries must then wait too, even those of a
-	// replacement, so that the order is kept. The writer owns the flag.
+	// The flag "holds" is set while a delivery is held back. Later deliveries must then wait too,
+	// so that the order is kept. The writer owns the flag.
 	holds bool
 }
 

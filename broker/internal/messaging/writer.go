@@ -319,10 +319,9 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 	if d.to.lostBodies.Load() {
 		return entry.Content{}, log.ErrNotFound
 	}
-	if d.to.identities != nil {
-		content, err = w.identifiedContent(d)
-	} else {
-		content, err = w.bodies.Content(d.to.channelQueue.buffer.id, d.ref)
+	content, err = w.storedContent(d)
+	for errors.Is(err, log.ErrNotFound) && w.locate(d) {
+		content, err = w.storedContent(d)
 	}
 	if d.to.lostBodies.Load() { // The queue has ended during the fetch.
 		return entry.Content{}, log.ErrNotFound
@@ -344,7 +343,7 @@ func (w *writer) handleUnreadable(d *delivery, err error) {
 			d.message, q.Name, q.Vhost, err))
 		return
 	}
-	isOnDisk := d.to.channelQueue.buffer.id < entry.Volatile
+	isOnDisk := d.group < entry.Volatile
 	switch {
 	case isOnDisk && errors.Is(err, gateway.ErrBodyUnavailable): // This broker lags, or is cut off.
 		w.client.log.Warn("a message is not available on this broker", "queue", q.Name, "vhost", q.Vhost, "err", err)

@@ -1,6 +1,7 @@
 package apicommands
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,10 +38,11 @@ const (
 // clusterChange is an operator's request to change a running cluster. The brokers continue the
 // change even if the command exits.
 type clusterChange struct {
-	path string // the path below /api/cluster/
-	body any
-	what string // describes the change, such as "b3 is being drained"
-	undo string // the command that reverts the change, if any
+	path   string // the path below /api/cluster/
+	body   any
+	answer any    // takes the response; may be nil
+	what   string // describes the change, such as "b3 is being drained"
+	undo   string // the command that reverts the change, if any
 	// left is a function that describes the remaining work, or returns "" when the change is done.
 	// It returns an error if the change can't finish.
 	left func(*apitypes.Cluster) (string, error)
@@ -82,7 +84,7 @@ func isPartitioned(v *apitypes.Cluster) bool {
 // do requests the change and waits until it is done. It returns the latest state of the cluster.
 func (o *clusterChange) do(c *cli.Context) (*apitypes.Cluster, error) {
 	err := o.ask(c, func(ctx context.Context, a *api.Client, _ *apitypes.Cluster) error {
-		return a.Do(ctx, http.MethodPost, "cluster/"+o.path, o.body, &json.RawMessage{})
+		return a.Do(ctx, http.MethodPost, "cluster/"+o.path, o.body, cmp.Or[any](o.answer, &json.RawMessage{}))
 	})
 	if errors.Is(err, context.Canceled) {
 		return nil, exit.Errorf(exit.Interrupted, "mirrormq status shows whether the change has begun", "interrupted before a broker answered the request")

@@ -1,9 +1,11 @@
 package apicommands
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -35,8 +37,9 @@ Examples:
 		}, {
 			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
 			Description: `A queue stays in its group until a command moves it. Use this to separate a
-busy queue from others. Publishers pause briefly. The messages then move to the new
-group while clients keep working. All brokers must be running. mirrormq queue list
+busy queue from others. Its messages are first copied, while clients keep working.
+Clients then pause briefly, and go on in the new group. All brokers must be running.
+To cancel the copying, move the queue to its present group. mirrormq queue list
 shows each queue's group, and mirrormq status shows how many queues are moving.
 
 Example:
@@ -98,14 +101,32 @@ func relocateQueue(c *cli.Context) error {
 		return exit.Usagef("%q: a queue group's number must be 1 or higher", args[1])
 	}
 	move := apitypes.Relocation{Vhost: c.String("vhost"), Queue: args[0], Group: uint32(n)}
-	o := clusterChange{
-		path: "move", body: move, what: "queue " + args[0] + " moves",
-		left: func(*apitypes.Cluster) (string, error) { return "", nil },
-	}
-	if _, err := o.do(c); err != nil {
+	if err := awaitRelocation(c, move); err != nil {
 		return err
 	}
 	return ui.Report(c, move, "queue %s is in group %d", args[0], n)
+}
+
+// awaitRelocation asks for a move, and repeats the request for as long as the answer is that the copying goes on.
+func awaitRelocation(c *cli.Context, move apitypes.Relocation) error {
+	var answer apitypes.Relocation
+	o := clusterChange{
+		path: "move", body: move, answer: &answer, what: "queue " + move.Queue + " moves",
+		left: func(*apitypes.Cluster) (string, error) { return "", nil },
+	}
+	began := time.Now()
+	for {
+		answer = apitypes.Relocation{}
+		if _, err := o.do(c); err != nil || !answer.IsCopying {
+			return err
+		}
+		waited := time.Since(began).Round(time.Second)
+		if limit := c.Duration("timeout"); limit > 0 && waited >= limit {
+			return exit.Errorf(exit.Timeout, "run the command again to go on waiting",
+				"the messages of queue %s are still being copied after %v", move.Queue, waited)
+		}
+		fmt.Fprintf(c.App.ErrWriter, "still copying the messages of queue %s, after %v\n", move.Queue, waited)
+	}
 }
 
 // leftToPlace describes what must still happen before a group is on the requested brokers.

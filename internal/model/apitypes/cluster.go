@@ -1,6 +1,7 @@
 package apitypes
 
 import (
+	"errors"
 	"fmt"
 	"time"
 )
@@ -176,7 +177,12 @@ type Relocation struct {
 	Vhost string `json:"vhost"`
 	Queue string `json:"queue"`
 	Group uint32 `json:"group"`
+	// IsCopying is set in a response if the move has not ended yet.
+	IsCopying bool `json:"copying,omitempty"`
 }
+
+// ErrStillCopying says that a queue's move has outlasted its request, and goes on.
+var ErrStillCopying = errors.New("the queue's messages are still being copied")
 
 // Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
 // broker. The response repeats the request without the secret.

@@ -132,6 +132,7 @@ func (s *State) ExtractQueues(queues []*Queue) *State {
 // relocation, and its broker with that broker's boot. The copy has no bindings either.
 func (q *Queue) withoutPlace() *Queue {
 	kept := *q
+	kept.Move = Move{}
 	kept.Group, kept.Next, kept.Former, kept.Broker, kept.Boot, kept.in = 0, 0, 0, "", 0, nil
 	return &kept
 }

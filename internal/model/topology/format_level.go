@@ -134,6 +134,9 @@ const CountedRepairsLevel = 7
 // administrator. See users.LockedGuest.
 const NoGuestLevel = 7
 
+// MoveLevel is the format level from which a queue's contents are copied before the queue changes its group: see Move.
+const MoveLevel = 7
+
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 

@@ -12,9 +12,11 @@ import (
 // the queue's group.
 const arrivalLevel = 3
 
-// Home says which groups hold a queue's messages. A queue is relocated from group A to group B in the following
-// steps. The step that pauses publishing is called the hold. The index of the hold's log entry is the relocation's
-// epoch, which tells two relocations of one queue apart. Each step is a compare-and-swap on Home and on that epoch.
+// Home says which groups hold a queue's messages. The step that makes the queue's clients wait is called the hold. The
+// index of the hold's log entry is the relocation's epoch, which tells two relocations of one queue apart. Each step is
+// a compare-and-swap on Home and on that epoch. Move lists the steps.
+//
+// Below format level MoveLevel, a queue switched groups first, and its messages followed:
 //
 //	{Group: A}             the queue is in group A
 //	{Group: A, Next: B}    publishing is paused until B has the queue's state
@@ -94,10 +96,13 @@ type relocationStep struct {
 // apply returns Missing if the queue is gone, or if its Home or its epoch has changed.
 func (o relocationStep) apply(s *State, fx *Effects) OpResult {
 	old := s.registry.byID[o.id]
-	if old == nil || old.Home() != o.from || old.Epoch != o.epoch {
+	if old == nil || old.Home() != o.from || old.Epoch != o.epoch || !old.Move.allows(o.relocateQueue, s.formatLevel) {
 		return OpResult{Code: Missing}
 	}
 	q := *old
+	if q.Move.HandedOver { // This step ends the move.
+		q.Move = Move{}
+	}
 	q.Stepped = s.now   // the time of the relocation's latest step
 	if o.to.Next != 0 { // This step is a hold, so it begins a new epoch.
 		// q.before keeps the result of PlaceBeforeEpochs from changing.
@@ -187,6 +192,9 @@ func (q *Queue) checkpointHome(w *checkpointWriter) {
 		b = binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, q.Epoch), uint64(q.Stepped))
 		w.record(binary.AppendUvarint(binary.AppendUvarint(b, uint64(q.before.Group)), q.before.Arrival))
 	}
+	if q.Move != (Move{}) {
+		w.record(AppendSetMove(w.op, q.ID, q.Epoch, q.Move))
+	}
 }
 
 // restoreHome reads a record that checkpointHome wrote.
@@ -201,6 +209,10 @@ func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 	case opRelocation:
 		q.Epoch, q.Stepped = r.Uvarint(), int64(r.Uint64())
 		q.before = Place{entry.GroupID(r.Uvarint()), r.Uvarint()}
+	case opSetMove:
+		r.Uvarint() // The record before this one has restored the epoch.
+		q.Move = parseMove(r)
+		s.registry.replace(q, q) // The registry lists the moving queues.
 	case opRelocateQueue:
 		from, to := parseHome(r), parseHome(r)
 		next := *q

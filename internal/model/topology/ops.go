@@ -77,6 +77,7 @@ const (
 	opJournal            opCode = 65
 	opSetAdmission       opCode = 66
 	opNextRepairEpoch    opCode = 67
+	opSetMove            opCode = 72
 )
 
 // op is one change, decoded.
@@ -139,6 +140,8 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return parsePutMembers(r)
 	case opRelocateQueue:
 		return relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}
+	case opSetMove:
+		return setMove{entry.QueueID(r.Uint64()), r.Uvarint(), parseMove(r)}
 	case opRelocationStep:
 		return relocationStep{relocateQueue{entry.QueueID(r.Uint64()), parseHome(r), parseHome(r)}, r.Uvarint()}
 	}

@@ -17,6 +17,7 @@ type Queue struct {
 	// During a relocation, Next is the group that the queue is about to enter, and Former is the group that it has
 	// left, which still forwards its messages. Each is 0 otherwise. See Queue.Home.
 	Next, Former entry.GroupID
+	Move         Move
 	// Arrival is the index of the entry that last changed Group. It is 0 if the queue has not changed its group
 	// since the cluster reached the format level arrivalLevel.
 	Arrival uint64

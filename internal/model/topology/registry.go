@@ -52,7 +52,7 @@ func (r *Registry) replace(old, q *Queue) {
 	r.countInGroup(q, 1)
 	r.countInGroup(old, -1)
 	delete(r.relocating, q.ID)
-	if !q.Home().IsSettled() {
+	if q.IsMoving() {
 		r.relocating[q.ID] = q
 	}
 }

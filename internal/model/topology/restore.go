@@ -96,7 +96,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
 		s.sessions[id] = sequence
 		return r.Done(ErrMalformed)
-	case opRelocateQueue, opArrival, opRelocation:
+	case opRelocateQueue, opArrival, opRelocation, opSetMove:
 		return s.restoreHome(kind, &r, fx)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutPolicy, opPutLimit,
 		opPutUser, opPutHashedUser, opPutPermission, opPutTopicPermission, opKeepSessionKey, opRaiseSessionEpoch,

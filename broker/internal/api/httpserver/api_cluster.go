@@ -3,6 +3,7 @@ package httpserver
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"path"
 	"slices"
@@ -184,7 +185,8 @@ func (s *clusterHandlers) place(w http.ResponseWriter, r *http.Request, _ []stri
 	s.writeClusterChange(w, r, s.admin.Place(ctx, *request.Group, request.Brokers), apitypes.GroupPlace{Group: *request.Group, Brokers: request.Brokers})
 }
 
-// relocateQueue relocates a queue to another group. It responds once clients use the new group.
+// relocateQueue relocates a queue to another group. It responds once clients use the new group. If the copying
+// outlasts the request, it responds with 202, and the same request goes on waiting.
 func (s *clusterHandlers) relocateQueue(w http.ResponseWriter, r *http.Request, _ []string) {
 	var m apitypes.Relocation
 	if !decode(w, r, &m) {
@@ -196,7 +198,13 @@ func (s *clusterHandlers) relocateQueue(w http.ResponseWriter, r *http.Request, 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), decisionTime)
 	defer cancel()
-	s.writeClusterChange(w, r, s.admin.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group), m)
+	err := s.admin.RelocateQueue(ctx, m.Vhost, m.Queue, m.Group)
+	if m.IsCopying = errors.Is(err, apitypes.ErrStillCopying); m.IsCopying {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusAccepted)
+		err = nil
+	}
+	s.writeClusterChange(w, r, err, m)
 }
 
 // onOrder returns a handler for a request without fields. It responds once the order is committed.

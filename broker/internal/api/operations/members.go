@@ -106,21 +106,33 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 		return apitypes.Refused("queue %q is in the memory of one broker", name)
 	case !slices.Contains(slices.Collect(a.layout.QueueGroups()), to):
 		return apitypes.NotFound("%w", placement.ErrNoGroup)
+	case q.Group == to && q.Next == 0 && q.Move.To != 0:
+		return refusedForNow(a.metadata.Relocator.KeepQueue(ctx, q))
 	case q.Group == to && q.Next == 0:
 		return nil
 	case q.IsStream():
 		return apitypes.Refused("queue %q is a stream, which stays in its group: place group %d on other brokers instead", name, q.Group)
+	case q.Move.To == to: // The request waits for the move that is under way.
 	case q.Next != 0:
 		return apitypes.Refused("queue %q is about to move from group %d to %d: try again in a few seconds", name, q.Group, q.Next)
-	case !q.Home().IsSettled():
+	case q.Move.To != 0:
+		return apitypes.Refused("queue %q is being copied to group %d: wait for that, or cancel it by moving the queue to its present group, %d", name, q.Move.To, q.Group)
+	case q.IsMoving():
 		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", name, q.Former, q.Group)
 	}
 	moved, err := a.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
-	case errors.Is(err, grouping.ErrNotNow):
-		return apitypes.Refused("%w", err)
+	case errors.Is(err, grouping.ErrUnderWay):
+		return apitypes.ErrStillCopying
 	case err == nil && len(moved) == 0:
 		return apitypes.Refused("queue %q was not moved: another request is moving or deleting it", name)
+	}
+	return refusedForNow(err)
+}
+
+func refusedForNow(err error) error {
+	if errors.Is(err, grouping.ErrNotNow) {
+		return apitypes.Refused("%w", err)
 	}
 	return err
 }

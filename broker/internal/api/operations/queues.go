@@ -209,32 +209,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		})
 	}
 	asking.Wait()
-	s.addFormerGroupCounts(records, queues)
 	return queues
-}
-
-// addFormerGroupCounts handles queues that are being relocated. It adds the counts of the messages
-// that are still in their former groups.
-func (s *Source) addFormerGroupCounts(records []*topology.Queue, queues []apitypes.Queue) {
-	indexes := make(map[entry.GroupID][]int)
-	for i, q := range records {
-		if q.Former != 0 {
-			indexes[q.Former] = append(indexes[q.Former], i)
-		}
-	}
-	living := s.Membership.Peers.Living()
-	for id, in := range indexes {
-		ids := make([]entry.QueueID, len(in))
-		for i, index := range in {
-			ids[i] = records[index].ID
-		}
-		counts, _ := s.counts(id, ids, living)
-		for i, c := range counts {
-			q := &queues[in[i]]
-			addMessages(q, &c)
-			q.WaitsFor = cmp.Or(q.WaitsFor, c.WaitsFor)
-		}
-	}
 }
 
 // addMessages adds a group's message counts to q. It divides the bytes in proportion to the counts,

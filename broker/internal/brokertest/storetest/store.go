@@ -57,6 +57,7 @@ func start(t *testing.T) *Store {
 		LoopConfig: raftgroup.Config{Logger: logger, OnFailure: func(err error) { t.Error(err) }},
 		Gateways:   &base.Table[entry.GroupID, *gateway.Client]{},
 		Groups:     &base.Table[entry.GroupID, *queuegroup.Group]{},
+		Moves:      &gateway.Moves{},
 		Layout:     layout, Boot: 100, Cluster: c, Counters: &counting.Counters{}, Observer: noObserver{},
 		Context: t.Context(), Spawn: spawn, Logger: logger,
 	}, topology.New())}
@@ -87,7 +88,7 @@ func (s *Store) startGroup(id entry.GroupID) {
 // run opens a group's gateway, and runs the group's loop until the test ends.
 func (s *Store) run(id entry.GroupID, loop *raftgroup.Loop, server *gateway.Server) {
 	s.servers.Put(id, server)
-	client := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: Self, Local: &s.servers})
+	client := gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1, Self: Self, Local: &s.servers, Moves: s.Moves})
 	s.Gateways.Put(id, client)
 	go loop.Run()
 	s.t.Cleanup(func() {
@@ -125,10 +126,10 @@ func (s *Store) IsInGroup(q *topology.Queue) bool {
 
 type noObserver struct{}
 
-func (noObserver) OnDeleted(_, _ []string)                                        {}
-func (noObserver) OnQueuesDeleted([]*topology.Queue)                              {}
-func (noObserver) OnPolicies([]*topology.Queue)                                   {}
-func (noObserver) OnTracing([]string)                                             {}
-func (noObserver) OnRelocated(context.Context, uint64, []topology.RelocatedQueue) {}
-func (noObserver) OnRevived(string, entry.GroupID)                                {}
-func (noObserver) OnMembers(*memberlist.Members)                                  {}
+func (noObserver) OnDeleted(_, _ []string)             {}
+func (noObserver) OnQueuesDeleted([]*topology.Queue)   {}
+func (noObserver) OnPolicies([]*topology.Queue)        {}
+func (noObserver) OnTracing([]string)                  {}
+func (noObserver) OnRelocated(context.Context, uint64) {}
+func (noObserver) OnRevived(string, entry.GroupID)     {}
+func (noObserver) OnMembers(*memberlist.Members)       {}

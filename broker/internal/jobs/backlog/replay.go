@@ -94,7 +94,7 @@ func (j *replayJob) attempt(ctx context.Context) (err error) {
 		return err
 	}
 	group := j.history.Group
-	refs, err := j.Gateways.Get(group).Requests.Browse(ctx, j.history.ID, j.history.HistoryLength())
+	refs, err := j.Gateways.Get(group).Here.Browse(ctx, j.history.ID, j.history.HistoryLength())
 	if err != nil {
 		return err
 	}
@@ -225,10 +225,7 @@ func (j *replayJob) add(p *republish.Publisher, c *entry.Content) bool {
 }
 
 // submit submits a batch, and counts its results. It returns errMoved instead if the history has left
-// its group. The batch may then lack messages, because a group drops each message that it has passed on.
-//
-// A destination may change its group after the routing. The former group then passes the messages on,
-// because it keeps the queue for longer than a bind may take: see relocation.Config.Keep.
+// its group. The batch may then lack messages, because that group has dropped them.
 func (j *replayJob) submit(ctx context.Context, p *republish.Publisher, batch []fingerprint) error {
 	if moved, err := j.Metadata.Contents.HasRelocated(ctx, j.history); err != nil {
 		return err

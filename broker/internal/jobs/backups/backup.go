@@ -114,17 +114,14 @@ func (s *Store) groupsOf(selected topology.Selection) (groups []entry.GroupID, e
 			err = apitypes.Refused("queue %q is in the memory of one broker, and lasts only as long as that broker or its connection: it can't be backed up", q.Name)
 		default:
 			groups = []entry.GroupID{q.Group}
-			if q.Former != 0 {
-				groups = []entry.GroupID{q.Former, q.Group}
-			}
 		}
 	})
 	return groups, err
 }
 
 // captureAll captures the backlogs, that is, the messages now in the selected queues. Afterwards the
-// local topology has all captured queues. If a queue has switched groups meanwhile, its messages may
-// have passed between two captures, so the error is errSwitched.
+// local topology has all captured queues. If a queue has changed its group meanwhile, the captures may
+// lack its messages, so the error is errSwitched.
 func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]bodies.Backlog, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
@@ -138,7 +135,7 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	}
 	request := gateway.CopyRequest{Selected: selected}
 	request.Follow = selected.Queue == "" && len(groups) > 1
-	backlogs, err := s.captureInOrder(ctx, groups, request, queues)
+	backlogs, err := s.capture(ctx, groups, request)
 	if err == nil && request.Follow {
 		err = completeAll(ctx, backlogs)
 	}
@@ -147,7 +144,7 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	}
 	s.Metadata.View(func(state *topology.State) {
 		for _, q := range queues {
-			if now := state.QueueByID(q.ID); err == nil && now != nil && now.Group != q.Group {
+			if now := state.QueueByID(q.ID); err == nil && now != nil && mayHaveMoved(q, now) {
 				err = errSwitched
 			}
 		}
@@ -184,54 +181,20 @@ func closeAll(backlogs []bodies.Backlog) {
 	}
 }
 
-// captureInOrder captures a relocated queue in its former group before it captures the queue in its new
-// group. So a message in transit is in at least one capture, and the older messages come first. If
-// queues move in a circle, no order of whole groups does that. Each remaining group is then captured
-// in two parts: first the queues that leave it, and then the rest.
-func (s *Store) captureInOrder(
-	ctx context.Context, groups []entry.GroupID, request gateway.CopyRequest, queues []*topology.Queue,
-) (backlogs []bodies.Backlog, err error) {
-	left := make(map[entry.GroupID][]entry.GroupID) // for each group, the groups from which queues are moving into it
-	leaving := make(map[entry.GroupID][]entry.QueueID)
-	for _, q := range queues {
-		if q.Former != 0 {
-			left[q.Group], leaving[q.Former] = append(left[q.Group], q.Former), append(leaving[q.Former], q.ID)
-		}
-	}
-	for len(groups) > 0 && err == nil {
-		waits := func(g entry.GroupID) bool {
-			return slices.ContainsFunc(left[g], func(from entry.GroupID) bool { return slices.Contains(groups, from) })
-		}
-		now, later := slices.DeleteFunc(slices.Clone(groups), waits), slices.DeleteFunc(slices.Clone(groups), func(g entry.GroupID) bool { return !waits(g) })
-		if len(now) == 0 {
-			break
-		}
-		backlogs, err = s.capture(ctx, backlogs, now, request, nil, false)
-		groups = later
-	}
-	for _, onlyLeaving := range []bool{true, false} {
-		if err == nil {
-			backlogs, err = s.capture(ctx, backlogs, groups, request, leaving, onlyLeaving)
-		}
-	}
-	return backlogs, err
+// mayHaveMoved reports whether a queue may have been frozen, or in two groups, between two of its records.
+func mayHaveMoved(before, after *topology.Queue) bool {
+	return !before.Home().IsSettled() || after.Epoch != before.Epoch
 }
 
-// capture captures one part of each group concurrently, and appends the backlogs to dst. On an error it
-// still appends the backlogs that were captured.
-func (s *Store) capture(
-	ctx context.Context, dst []bodies.Backlog, groups []entry.GroupID, request gateway.CopyRequest,
-	leaving map[entry.GroupID][]entry.QueueID, onlyLeaving bool,
-) ([]bodies.Backlog, error) {
+// capture captures the groups concurrently. On an error it still returns the backlogs that were captured.
+func (s *Store) capture(ctx context.Context, groups []entry.GroupID, request gateway.CopyRequest) ([]bodies.Backlog, error) {
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup
 	for i, id := range groups {
-		r := request
-		r.Part = gateway.BacklogPart{Leaving: slices.Sorted(slices.Values(leaving[id])), OnlyLeaving: onlyLeaving}
-		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, r) })
+		capturing.Go(func() { backlogs[i], errs[i] = s.Bodies.Backlog(ctx, id, request) })
 	}
 	capturing.Wait()
-	return append(dst, slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil })...), errors.Join(errs...)
+	return slices.DeleteFunc(backlogs, func(b bodies.Backlog) bool { return b == nil }), errors.Join(errs...)
 }
 
 // write writes the streams of all groups, and then their messages. A restore then has filled the streams

@@ -30,7 +30,6 @@ type enqueuer struct {
 	context     context.Context
 	clocks      map[entry.GroupID]int64 // see clockOf
 	relocations uint64                  // value of Metadata.Relocations when the targets were last updated
-	followed    time.Time               // when the targets were last known to be up to date
 
 	rooms    map[entry.QueueID]*room // plan.tighter, by the id in the backup
 	overfull bool                    // a room is exceeded, so the remaining messages are only counted
@@ -160,7 +159,7 @@ func countsStored(takers []*target) func(queue.OpResult) {
 }
 
 // publish adds an op for queues of one group, and submits the group's batch if that is full. The op's
-// result says nothing: no queue refuses a restored message, and updateTargets finds missing queues.
+// result says nothing: no queue refuses a restored message, and checkDeleted finds missing queues.
 func (e *enqueuer) publish(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte) error {
 	return e.publishWith(to, appendOp, nil)
 }

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 
@@ -58,6 +59,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.mu.Unlock()
 	r.quorums.change(added, deleted) // Update the ack quorums that are in use in each group.
 	r.relocated(state.Applied(), relocatedBetween(old, state))
+	r.jobs.flushes.forget(deleted)
 	// outdateRoutes has raised the version once, so that connections check their cached routes. But r.relocated may
 	// have started a flush since, which asks the connections to submit their routed publishes. A connection with cached
 	// routes looks for a flush only when it sees a new version, so raise the version again.
@@ -100,17 +102,19 @@ func queuesOnlyIn(state, other *topology.State) (queues []*topology.Queue) {
 }
 
 // relocatedBetween returns the queues whose relocation has taken a step between two states. A step changes a queue's
-// Home (its groups) or its Epoch (the id of its latest relocation).
+// Home (its groups), its Move or its Epoch (the id of its latest relocation).
 func relocatedBetween(before, now *topology.State) (relocated []topology.RelocatedQueue) {
-	hasChanged := func(old, q *topology.Queue) bool { return old.Home() != q.Home() || old.Epoch != q.Epoch }
+	hasChanged := func(old, q *topology.Queue) bool {
+		return old.Home() != q.Home() || old.Epoch != q.Epoch || old.Move != q.Move
+	}
 	for _, q := range now.Registry().Relocating() {
-		if old := before.QueueByID(q.ID); old != nil && hasChanged(old, q) {
-			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
+		if old := before.QueueByID(q.ID); old == nil || hasChanged(old, q) {
+			relocated = append(relocated, topology.RelocatedQueue{Before: cmp.Or(old, q), Now: q})
 		}
 	}
 	// Add the queues whose relocation has ended.
 	for _, old := range before.Registry().Unsorted() {
-		if q := now.QueueByID(old.ID); q != nil && q.Home().IsSettled() && hasChanged(old, q) {
+		if q := now.QueueByID(old.ID); q != nil && !q.IsMoving() && hasChanged(old, q) {
 			relocated = append(relocated, topology.RelocatedQueue{Before: old, Now: q})
 		}
 	}

@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -14,25 +15,27 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// Flushes owns this broker's waits for publishes that were routed before a change of the topology.
+// Flushes owns this broker's part in the steps of a queue's move, and tells the other brokers how far it has come.
 //
-// When a relocation begins, publishes may still be in flight to the queue's old group. That group must not seal the
-// queue before they arrive. So each broker waits for its own publishes, and then tells the others. That is a flush:
+// When a hold begins, requests may still be in flight to the queue's old group. That group must not freeze the
+// queue before it has answered them. So each broker waits for its own requests, and then tells the others. That is a
+// flush:
 //
-//  1. The broker applies the topology's entry with the relocation's step. start lists the entry's index as unflushed.
+//  1. The broker applies the topology's entry with the step. start lists the entry's index as unflushed.
 //  2. The local connections submit the publishes that they have already routed.
-//  3. flush waits until the groups have stored those submissions.
+//  3. The gateways keep all further requests for the queue back, and wait for the earlier ones.
 //  4. start takes the index off the list, and the broker announces how far it has flushed (flushedUpTo).
 //
-// The Relocator waits for all brokers' announcements before it seals the queue (awaitEverywhere). The old group's
-// leader checks them before it drops the queue (CheckFlushed). Package grouping describes the whole relocation.
-// Histories uses the same steps for a new binding, with its own wait in step 3.
+// After the handover, a flush waits until the new group has this broker's report of its consumers. Package grouping
+// describes the whole move. Histories uses the same steps for a new binding, with its own wait in step 3.
 type Flushes struct {
 	base.Runtime
 	loop     *raftgroup.Loop
 	isAlone  func() bool // reports whether this broker is standalone
 	others   *peers.AppliedIndexes
 	gateways *base.Table[entry.GroupID, *gateway.Client]
+	moves    *gateway.Moves
+	topology *Store
 	observer Observer
 	// announce tells the other brokers how far this one has flushed. It must run on the topology's loop.
 	announce func()
@@ -82,54 +85,99 @@ func (f *Flushes) flushedUpTo(applied uint64) uint64 {
 	return applied
 }
 
-// flush waits until local clients' publishes to the relocated queues have reached the old groups.
-func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
-	// This call returns once the connections have submitted the publishes that they had already routed.
-	f.observer.OnRelocated(f.Context, count, queues)
-	for _, g := range groupsToFlush(queues) {
-		f.awaitAllReplicas(g)
-	}
-}
-
-// groupsToFlush returns the groups that a flush waits for, in order: all old groups, and then the destinations.
-//
-// q.Before and q.Now are a queue's records before and after one step of its relocation. For a relocation from group A
-// to group B:
-//
-//	step                            q.Now                   groups
-//	the hold: the publishers wait   {Group: A, Next: B}     A, and then B
-//	the switch                      {Group: B, Former: A}   A
-//	the end                         {Group: B}              none, because publishes keep their destination
-//
-// The wait for B matters if the queue has just come from B, and is going back. The earlier relocation may still be
-// carrying messages from B to A. It enqueues each in A, and submits the message's removal from B only once A has
-// answered. The flush must cover those removals too, so it waits for A's answers before it waits for B.
-func groupsToFlush(queues []topology.RelocatedQueue) []entry.GroupID {
-	var old, destinations []entry.GroupID
+// follow lets the gateways follow a step of some queues' moves. It runs on the topology's loop, so the gateways get
+// the steps in order. Only a hold begins later, in flush.
+func (f *Flushes) follow(queues []topology.RelocatedQueue) {
 	for _, q := range queues {
+		from, to := f.gateways.Get(q.Before.Group), f.gateways.Get(cmp.Or(q.Now.Next, q.Now.Group))
 		switch {
-		case q.Now.Next != 0: // the hold
-			old = append(old, q.Before.Group)
-			destinations = append(destinations, q.Now.Next)
-		case q.Now.Group != q.Before.Group: // the switch
-			old = append(old, q.Before.Group)
+		case from == nil || to == nil: // The broker replays its log, and has no clients yet.
+		case q.Now.Move.HandedOver:
+			f.moves.Transfer(q.Now.ID, from, to)
+		case q.Now.Next == 0:
+			f.moves.Release(q.Now.ID, from, to)
 		}
 	}
-	return slices.Compact(append(old, destinations...)) // Compact only saves repeated waits for the same group.
 }
 
-// awaitAllReplicas waits until every replica of a group has this broker's earlier publishes, or the broker stops.
+// forget ends the holds of deleted queues. It runs on the topology's loop.
+func (f *Flushes) forget(deleted []*topology.Queue) {
+	for _, q := range deleted {
+		f.moves.Forget(q.ID)
+	}
+}
+
+// holdAll holds the queues that were held before this broker started. REQUIRES: it has no clients yet.
+func (f *Flushes) holdAll(moving []*topology.Queue) {
+	for _, q := range moving {
+		if at := f.gateways.Get(q.Group); at != nil && q.Next != 0 {
+			f.moves.Hold(q.ID, at)
+		}
+	}
+}
+
+// flush waits for this broker's part in a step of some queues' moves.
+func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
+	hasWork := func(q topology.RelocatedQueue) bool {
+		return q.Now.Former != 0 || (q.Now.Next != 0 && !q.Now.Move.HandedOver)
+	}
+	if slices.ContainsFunc(queues, hasWork) {
+		// This call returns once the connections have submitted the publishes that they had already routed.
+		f.observer.OnRelocated(f.Context, count)
+	}
+	// The topology's lock orders each hold before the step that ends it.
+	f.topology.View(func(s *topology.State) {
+		for _, q := range queues {
+			if at := f.gateways.Get(q.Now.Group); at != nil && isStillHeld(s, q.Now) {
+				f.moves.Hold(q.Now.ID, at)
+			}
+		}
+	})
+	for _, q := range queues {
+		f.whileHeld(q.Now, f.waitOf(q.Now))
+	}
+}
+
+// waitOf returns the wait of a flush for a held queue.
+func (f *Flushes) waitOf(q *topology.Queue) func(context.Context) error {
+	switch {
+	case q.Move.HandedOver: // The result follows the gateway's report.
+		return func(ctx context.Context) error {
+			_, err := f.gateways.Get(q.Next).SubmitAndWait(ctx, raftgroup.TakeOps())
+			return err
+		}
+	case q.Move.To == 0:
+		// An older release has begun this hold. It would leave unacked messages in the old group, where the gateways
+		// no longer reach them. So the flush lasts until that broker has given up.
+		return func(ctx context.Context) error {
+			return f.topology.Await(ctx, func(s *topology.State) bool { return !isStillHeld(s, q) })
+		}
+	}
+	// A majority is not enough for the earlier publishes, because one may have a higher ack quorum.
+	return func(ctx context.Context) error { return f.gateways.Get(q.Group).AwaitRequests(ctx, q.ID) }
+}
+
+// isStillHeld reports whether a queue's record shows a hold, and the queue is held now too. A hold that is being
+// cancelled counts, because a slow broker can still freeze the queue until its old group has got the op Unseal.
+func isStillHeld(s *topology.State, q *topology.Queue) bool {
+	now := s.QueueByID(q.ID)
+	return q.Next != 0 && now != nil && now.Next != 0 && now.Group == q.Group
+}
+
+// whileHeld repeats a wait until it succeeds, the queue's hold ends, or the broker stops.
 //
-// A majority is not enough, because a publish may have a higher ack quorum. If such a publish is resent after the
-// relocation, it is confirmed as a duplicate, without being stored again. So its first copy must already be on enough
-// disks.
-func (f *Flushes) awaitAllReplicas(g entry.GroupID) {
-	// A replica may be down for a long time, so the wait times out and starts again. AwaitAll is itself a submission,
-	// and the gateway keeps a slot for every submission since its oldest pending one. So a single long wait would use
-	// more and more memory.
+// A replica may be down for a long time, so the wait times out and starts again. It may be a submission, and the
+// gateway keeps a slot for every submission since its oldest pending one. So a single long wait would use more and
+// more memory.
+func (f *Flushes) whileHeld(q *topology.Queue, wait func(context.Context) error) {
 	for f.Context.Err() == nil {
+		var isHeld bool
+		f.topology.View(func(s *topology.State) { isHeld = isStillHeld(s, q) })
+		if !isHeld || f.gateways.Get(q.Group) == nil || f.gateways.Get(q.Next) == nil {
+			return
+		}
 		ctx, cancel := context.WithTimeout(f.Context, grouping.ReleaseAfter)
-		err := f.gateways.Get(g).AwaitAll(ctx)
+		err := wait(ctx)
 		cancel()
 		if err == nil {
 			return

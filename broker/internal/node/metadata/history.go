@@ -38,7 +38,7 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 		defer cancel()
 		// No queue is relocated here. The call only waits until the connections have submitted the publishes that
 		// they had already routed.
-		h.observer.OnRelocated(ctx, count, nil)
+		h.observer.OnRelocated(ctx, count)
 		for _, q := range histories {
 			// The counts are not needed. The group answers this question only after this broker's earlier submissions,
 			// so the answer shows that the publishes have reached the history.
@@ -47,15 +47,12 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 	})
 }
 
-// AwaitHistory waits until the publishes from before the bind have reached the history q, and all its messages are
-// in one group. It returns the queue's current record, which names that group.
-//
-// If the history is being relocated, its messages must first arrive in the new group. Reading them in the former
-// group could fail, because that group releases each message that it has passed on. Another relocation may begin at
-// any time, so the caller's read is valid only if Contents.HasRelocated returns false afterwards.
+// AwaitHistory waits until the publishes from before the bind have reached the history q, and returns the queue's
+// current record. The queue may move at any time, so the caller's read from that record's group is valid only if
+// Contents.HasRelocated returns false afterwards.
 func (h *Histories) AwaitHistory(ctx context.Context, q *topology.Queue) (*topology.Queue, error) {
 	h.awaitHistoryFlush(ctx)
-	return h.contents.AwaitCarried(ctx, q)
+	return h.contents.Current(q), nil
 }
 
 // awaitHistoryFlush waits until the living brokers have flushed for all binds so far.

@@ -173,6 +173,7 @@ func (r *replica) changeState(term, index uint64, payload []byte, fx *topology.E
 // catches up after a start: see isCurrent.
 func (r *replica) updateQueues(index uint64, fx *topology.Effects) {
 	r.relocated(index, fx.QueuesRelocated)
+	r.jobs.flushes.forget(fx.QueuesDeleted)
 	// HistoriesBound lists the queues with the recent messages of the exchanges that have got a new binding.
 	if len(fx.HistoriesBound) > 0 && r.isCurrent() {
 		r.jobs.histories.bound(index, fx.HistoriesBound)
@@ -241,6 +242,7 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	// Ack quorums are counted by group, and a queue's group may have changed. So count the new records as added queues,
 	// and the old records as deleted ones.
 	r.quorums.change(now, before)
+	r.jobs.flushes.follow(queues)
 	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
 	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })
 }
@@ -278,6 +280,7 @@ func (r *replica) hasAppliedLeadersTerm() bool {
 
 // becomeCurrent ends the catching up, and applies the policies that Apply has left out so far.
 func (r *replica) becomeCurrent() {
+	r.jobs.flushes.holdAll(r.mu.state.Registry().Relocating())
 	r.caughtUp.Store(true)
 	queues := r.mu.state.Registry().All()
 	r.jobs.policies.Apply(queues)

@@ -45,6 +45,7 @@ type Config struct {
 	// Gateways holds the gateway to every group. Groups holds this broker's replicas of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	Moves    *gateway.Moves // shared by the gateways
 	Cluster  *cluster.Cluster
 	Counters *counting.Counters
 	Observer Observer
@@ -70,10 +71,10 @@ type Observer interface {
 	// OnTracing is called with the vhosts whose firehose (RabbitMQ's tracing of messages) is on, whenever that list
 	// may have changed. It must not read the topology.
 	OnTracing(vhosts []string)
-	// OnRelocated is called with queues whose relocation has taken a step. It returns once this broker's clients have
-	// submitted all publishes that they routed to the old groups of these queues, or when ctx ends. The argument
-	// "relocations" is the new value of Store.Relocations, a counter that rises with each such call.
-	OnRelocated(ctx context.Context, relocations uint64, queues []topology.RelocatedQueue)
+	// OnRelocated is called when a queue is held, or an older release has switched its group. It returns once this
+	// broker's clients have submitted all publishes that they have routed, or when ctx ends. The argument
+	// "relocations" is the new value of Store.Relocations, a counter that rises with each step of a move.
+	OnRelocated(ctx context.Context, relocations uint64)
 	// OnRevived is called when a broker that counted as lost registers a new in-memory queue, and so proves to be
 	// alive. OnRevived must not read the topology.
 	OnRevived(broker string, group entry.GroupID)

@@ -57,16 +57,16 @@ func (m *Store) openRelocations(runtime base.Runtime) {
 	r := &m.replica
 	m.Flushes = &Flushes{
 		Runtime: runtime, loop: r.loop, isAlone: m.Cluster.Alone, others: m.Cluster.Applied,
-		gateways: m.Gateways, observer: m.Observer, announce: r.announce,
+		gateways: m.Gateways, moves: m.Moves, topology: m, observer: m.Observer, announce: r.announce,
 	}
 	m.Histories = &Histories{
 		Runtime: runtime, state: &r.mu, isAlone: m.Cluster.Alone, others: m.Cluster.Applied,
 		observer: m.Observer, flushes: m.Flushes, contents: m.Contents,
 	}
-	m.Relocator = grouping.NewRelocator(grouping.RelocatorConfig{
-		Context: m.Context, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
+	m.Relocator = &grouping.Relocator{RelocatorConfig: grouping.RelocatorConfig{
+		Context: m.Context, Logger: m.Logger, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
 		Missing: m.Cluster.Peers.Missing, Unflushed: m.Cluster.Applied.Unflushed,
-	})
+	}}
 	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}
 }
 

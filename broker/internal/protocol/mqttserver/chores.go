@@ -96,7 +96,7 @@ func (s *sender) finish(ctx context.Context, c chores) error {
 	}
 	// An ack may have had no effect. Its flight then becomes an orphan, so that the sender can drop the copy.
 	for _, ack := range acks {
-		if ack.ch.isOwnReliableQueue() && ack.ch.MayComeAgain(ctx, ack.tag, ack.handout) {
+		if ack.ch.isOwnReliableQueue() && ack.ch.MayComeAgain(ack.tag, ack.handout) {
 			s.orphan(ack.flight)
 		}
 	}

@@ -310,7 +310,9 @@ func (d *deadLetters) count(record *topology.Queue) {
 func (w *Worker) send(to *gateway.Client, ops []byte, copies int, done func(raftgroup.Outcome)) {
 	size := len(ops) + copies*room.ReferenceBytes
 	w.submitted(to.Group, size)
-	to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Done: func(o raftgroup.Outcome) {
+	// The ops must stay in one entry, because a settle may depend on the dead letters before it. A move waits for the
+	// routed dead letters of its queue (AwaitRouted), and the new group repeats those that its queue has not settled.
+	to.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Here: true, Done: func(o raftgroup.Outcome) {
 		w.completed(to.Group, size)
 		done(o)
 	}})

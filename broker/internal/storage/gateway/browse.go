@@ -35,6 +35,31 @@ func (r Requests) Browse(ctx context.Context, q entry.QueueID, limit int) (refs 
 	if err != nil {
 		return nil, err
 	}
+	return m.browsed()
+}
+
+// Locate returns where a message's body is now, if its queue has moved since this Client's group, or another one,
+// delivered it. The result "found" is false if the queue has not moved, or has lost the message.
+func (c *Client) Locate(ctx context.Context, q entry.QueueID, id entry.MessageID) (in entry.GroupID, ref entry.Ref, found bool) {
+	if c.Moves.find(q) == nil {
+		return 0, ref, false
+	}
+	request := NewBrowse(q, 1)
+	request.Ranges = []entry.Range{{First: id, Last: id}}
+	var sent *call
+	reply, err := awaitAnswer(ctx, request, func(w *call) {
+		sent = w
+		c.call(w, nil)
+	})
+	refs, _ := reply.browsed()
+	if err != nil || len(refs) == 0 {
+		return 0, ref, false
+	}
+	return sent.at.Load().Group, refs[0], true
+}
+
+// browsed reads the reply to a MsgBrowse.
+func (m *Message) browsed() (refs []entry.Ref, err error) {
 	for n := range slices.Chunk(m.numbers, 3) {
 		if len(n) < 3 {
 			return nil, ErrMalformed

@@ -3,15 +3,28 @@ package gateway
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// call is a pending request to the leader. It survives changes of leader.
+// call is a pending request to the leader. It survives changes of leader, and moves of its queue.
 type call struct {
 	message Message
-	answer  func(*Message) // called with nil if the broker stops
+	// answer gets the Client whose group has answered. The message is nil if the broker stops.
+	answer func(*Client, *Message)
+	queue  entry.QueueID // the queue that the call follows to other groups, or 0
+
+	at        atomic.Pointer[Client] // the last Client that has sent the call
+	withdrawn atomic.Bool            // the caller has stopped waiting
+}
+
+// mayLast reports whether the call waits for something else than the group, such as a consumer or another queue. A
+// move doesn't wait for such a call, but repeats it in the new group.
+func (w *call) mayLast() bool {
+	k := w.message.Kind
+	return k == MsgDeadLetter || k == MsgAwaitDeadLetters || k == MsgDemand
 }
 
 // channelID returns the channel that the call refers to, or 0 if there is none.
@@ -28,12 +41,12 @@ type callTable struct {
 	last  uint64   // the number of the latest call
 }
 
-// add numbers a call in m.Call, and keeps a copy of it.
-func (t *callTable) add(m *Message, answer func(*Message)) {
+// add numbers a call in its message, and keeps it.
+func (t *callTable) add(w *call) {
 	t.last++
-	m.Call = t.last
-	t.put(m.Call, &call{*m, answer})
-	t.order = append(t.order, m.Call)
+	w.message.Call = t.last
+	t.put(t.last, w)
+	t.order = append(t.order, t.last)
 	// Compact only when most of the listed calls are answered, so that the average cost of a call stays constant.
 	if len(t.order) > 2*len(t.all)+64 {
 		t.compact()
@@ -76,6 +89,17 @@ func (t *callTable) takeAll() map[uint64]*call {
 	all := t.all
 	*t = callTable{last: t.last}
 	return all
+}
+
+// takeOf removes and returns the calls that follow a queue, oldest first.
+func (t *callTable) takeOf(q entry.QueueID) (calls []*call) {
+	for _, n := range t.order {
+		if w := t.all[n]; w != nil && w.queue == q {
+			t.remove(n)
+			calls = append(calls, w)
+		}
+	}
+	return calls
 }
 
 // takeAttach removes and returns a consumer's pending MsgAttach call, if it has one. The consumer may be nil.

@@ -45,6 +45,8 @@ type Config struct {
 	RequestTick func()
 	// OnAccepted is called when a leader has accepted the Client. It must not block, and may be nil.
 	OnAccepted func()
+	// Moves is shared by all Clients of the broker. It may be nil if no queue moves.
+	Moves *Moves
 	// OnOwnership is called after a pause of this process, once OwnershipOf can tell whether the
 	// channels still own their deliveries.
 	OnOwnership func()
@@ -65,6 +67,8 @@ type Client struct {
 	Config
 	// Requests has the calls that change nothing in the Client, such as Count and Purge.
 	Requests Requests
+	// Here is like Requests, but asks the Client's own group even about a queue that is held or has left it.
+	Here Requests
 
 	// gone is set by MarkGone, when an in-memory group is lost with its only broker. It can be true only in the
 	// state "disconnected".
@@ -92,6 +96,8 @@ type Client struct {
 		consumers    consumerTable
 		channels     channelTable
 		inlineBodies inlineBodies
+		// movedConsumers has the queues of the consumers that another Client has got from this one: see Moves.
+		movedConsumers map[queue.ConsumerID]entry.QueueID
 	}
 	isLocal   atomic.Bool // set while mu.leader is this broker
 	hasBodies atomic.Bool // set while mu.inlineBodies may hold bodies
@@ -117,7 +123,7 @@ func (s clientState) String() string {
 // NewClient returns a Client that is disconnected until SetLeader names a leader.
 func NewClient(config Config) *Client {
 	c := &Client{Config: config}
-	c.Requests = Requests{leader: c}
+	c.Requests, c.Here = Requests{leader: follower{c}}, Requests{leader: ownGroup{c}}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -126,6 +132,9 @@ func NewClient(config Config) *Client {
 	}
 	if c.OnAccepted == nil {
 		c.OnAccepted = func() {}
+	}
+	if c.OnOwnership == nil {
+		c.OnOwnership = func() {}
 	}
 	if c.RequestTick == nil {
 		c.RequestTick = func() {}
@@ -162,7 +171,7 @@ func (c *Client) Stop(err error) {
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(calls)) {
-		calls[n].answer(nil)
+		calls[n].answer(c, nil)
 	}
 }
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -15,25 +16,44 @@ const CallTimeout = 30 * time.Second
 
 // Call sends a call to the leader, and resends it to the next leader if there is no answer. The
 // callback is called once, with the answer, or with nil if the broker stops.
-func (c *Client) Call(m *Message, answer func(*Message)) { c.call(m, answer) }
+func (c *Client) Call(m *Message, answer func(*Message)) {
+	c.call(&call{message: *m, answer: func(_ *Client, reply *Message) { answer(reply) }}, nil)
+}
 
-// call is like Call, but returns the call's number, or 0 if the broker is stopping.
-func (c *Client) call(m *Message, answer func(*Message)) uint64 {
+// call sends a call to the group that has the call's queue, or to the Client's own group if it names none.
+func (c *Client) call(w *call, released *move) {
 	c.mu.Lock()
+	w.queue = cmp.Or(w.queue, w.message.Queue, w.message.Consumer.Queue, c.queueOf(w.message.Consumer.ID))
+	if mv := c.detour(w.queue, released); mv != nil && c.mu.err == nil {
+		c.mu.Unlock()
+		mv.follow(func(to *Client, released *move) { to.call(w, released) })
+		return
+	}
+	c.callAndUnlock(w)
+}
+
+// callAndUnlock sends a call to the Client's own group. REQUIRES: mu held.
+func (c *Client) callAndUnlock(w *call) {
 	if c.mu.err != nil {
 		c.mu.Unlock()
-		answer(nil)
-		return 0
+		w.answer(c, nil)
+		return
 	}
-	defer c.mu.Unlock()
-	return c.callLocked(m, answer)
+	c.callLocked(w)
+	c.mu.Unlock()
 }
 
 // callLocked registers and sends a call. REQUIRES: mu is held, and the Client has not stopped.
-func (c *Client) callLocked(m *Message, answer func(*Message)) uint64 {
-	c.mu.calls.add(m, answer)
-	c.toLeader(m)
-	return m.Call
+func (c *Client) callLocked(w *call) {
+	// A caller that withdraws the call sets the flag first, and then looks for the Client. So it either finds this
+	// one, or the check below sees the flag.
+	w.at.Store(c)
+	if w.withdrawn.Load() {
+		return
+	}
+	c.mu.calls.add(w)
+	sent := w.message // A leader on this broker may keep the message, and a move renumbers the call.
+	c.toLeader(&sent)
 }
 
 // takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is unreachable.
@@ -64,11 +84,29 @@ func (c *Client) takeDetachAndCloseCalls() (taken []*call) {
 	return taken
 }
 
-// callAndWait sends a call and waits for its answer. The answer is empty if there is an error. If ctx
+// follower and ownGroup are the two kinds of caller. The first lets a call follow its queue, and the second doesn't.
+type (
+	follower struct{ *Client }
+	ownGroup struct{ *Client }
+)
+
+func (f follower) callAndWait(ctx context.Context, m *Message) (*Message, error) {
+	return awaitAnswer(ctx, m, func(w *call) { f.call(w, nil) })
+}
+
+func (g ownGroup) callAndWait(ctx context.Context, m *Message) (*Message, error) {
+	return awaitAnswer(ctx, m, func(w *call) {
+		g.mu.Lock()
+		g.callAndUnlock(w)
+	})
+}
+
+// awaitAnswer sends a call and waits for its answer. The answer is empty if there is an error. If ctx
 // ends first, the call is withdrawn and not sent to any later leader.
-func (c *Client) callAndWait(ctx context.Context, m *Message) (*Message, error) {
+func awaitAnswer(ctx context.Context, m *Message, send func(*call)) (*Message, error) {
 	answered := make(chan *Message, 1)
-	number := c.call(m, func(m *Message) { answered <- m })
+	w := &call{message: *m, answer: func(_ *Client, reply *Message) { answered <- reply }}
+	send(w)
 	select {
 	case answer := <-answered:
 		if err := answer.Err(); err != nil {
@@ -76,11 +114,26 @@ func (c *Client) callAndWait(ctx context.Context, m *Message) (*Message, error) 
 		}
 		return answer, nil
 	case <-ctx.Done():
-		c.mu.Lock()
+		w.withdraw()
+		return &Message{}, ctx.Err()
+	}
+}
+
+// withdraw keeps a call from being sent again.
+func (w *call) withdraw() {
+	w.withdrawn.Store(true)
+	c := w.at.Load()
+	if c == nil { // It waits for the end of a hold.
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.at.Load() != c { // A move has just taken it to another Client, which has seen the flag.
+		return
+	}
+	if number := w.message.Call; c.mu.calls.all[number] == w {
 		c.mu.calls.remove(number)
 		c.unsend(func(m *Message) bool { return m.Call == number })
-		c.mu.Unlock()
-		return &Message{}, ctx.Err()
 	}
 }
 
@@ -121,7 +174,7 @@ const transferAttempt = 1500 * time.Millisecond
 // Errors: RemoteError if the leader refuses; ctx.Err().
 func (c *Client) Transfer(ctx context.Context, to string) error {
 	for {
-		if _, err := c.callAndWait(ctx, NewTransfer(to)); err != nil {
+		if _, err := c.Here.leader.callAndWait(ctx, NewTransfer(to)); err != nil {
 			return err
 		}
 		attempt, cancel := context.WithTimeout(ctx, transferAttempt)

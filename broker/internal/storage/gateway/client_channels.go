@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -23,6 +25,42 @@ type channel struct {
 	// any other receiver.
 	by     map[entry.QueueID]queue.ConsumerID
 	others map[entry.QueueID]map[entry.MessageID]queue.ConsumerID // has no empty maps
+
+	// These fields are set once a queue of the channel has moved: see Moves.
+	otherClients   []*Client          // they have state of the channel, so they must learn of its limit and its end
+	followed       []entry.QueueID    // a Get or an Attach of the channel has followed these queues
+	movedConsumers []queue.ConsumerID // the channel's keys in Client.mu.movedConsumers
+}
+
+func (ch *channel) noteOther(c *Client) {
+	if !slices.Contains(ch.otherClients, c) {
+		ch.otherClients = append(ch.otherClients, c)
+	}
+}
+
+// take removes the channel's unacked messages from a queue, and returns a channel that has only those.
+func (ch *channel) take(q entry.QueueID) *channel {
+	part := newChannel()
+	part.add(q, ch)
+	delete(ch.unacked, q)
+	delete(ch.by, q)
+	delete(ch.others, q)
+	return part
+}
+
+// add gives the channel the settings of another one, and that one's unacked messages from a queue.
+func (ch *channel) add(q entry.QueueID, from *channel) {
+	ch.prefetch, ch.ofLink, ch.closed = from.prefetch, from.ofLink, from.closed
+	if unacked := from.unacked[q]; unacked != nil {
+		ch.unacked[q], ch.by[q] = unacked, from.by[q]
+	}
+	if others := from.others[q]; others != nil {
+		base.Put(&ch.others, q, others)
+	}
+}
+
+func newChannel() *channel {
+	return &channel{unacked: make(map[entry.QueueID]*idset.Set), by: make(map[entry.QueueID]queue.ConsumerID)}
 }
 
 // byGet is the receiver of the messages that a channel has taken with basic.get.
@@ -32,7 +70,7 @@ const byGet queue.ConsumerID = 0
 func (t channelTable) open(id queue.ChannelID) *channel {
 	ch := t[id]
 	if ch == nil {
-		ch = &channel{unacked: make(map[entry.QueueID]*idset.Set), by: make(map[entry.QueueID]queue.ConsumerID)}
+		ch = newChannel()
 		t[id] = ch
 	}
 	return ch

@@ -12,9 +12,9 @@ import (
 // Receiver holds the callbacks through which a group reaches a connection. They run on the
 // goroutine that receives from the leader. They must not block, and Deliver must not keep its slice.
 type Receiver struct {
-	// Deliver receives deliveries, and the epoch in which they arrived. Each pause of the process
-	// starts a new epoch (see Config.Pause).
-	Deliver func(deliveries []queue.Delivery, epoch uint32)
+	// Deliver receives deliveries, the group whose log has their bodies, and the epoch in which they arrived. Each
+	// pause of the process starts a new epoch (see Config.Pause).
+	Deliver func(deliveries []queue.Delivery, from entry.GroupID, epoch uint32)
 	// Cancelled is called when the consumer's queue is deleted (basic.cancel). The argument "unseen" is true if the
 	// queue ended while the consumer was attached to no leader. Either the group was lost with its broker
 	// (Client.MarkGone), or the leader refused the consumer when the session resumed.
@@ -25,7 +25,8 @@ type Receiver struct {
 type GetReply struct {
 	Found     bool
 	Delivery  queue.Delivery
-	Epoch     uint32 // Config.Pause's epoch when the reply arrived
+	Group     entry.GroupID // its log has the body
+	Epoch     uint32        // Config.Pause's epoch when the reply arrived
 	Remaining uint64
 	Err       error
 	// Written is a callback that settles the message. It is set only for a no-ack get. Call it after
@@ -35,10 +36,19 @@ type GetReply struct {
 
 // Attach adds a consumer. The callback is called before the consumer's first delivery.
 func (c *Client) Attach(spec queue.Consumer, to *Receiver, done func(error)) {
+	c.attach(spec, to, done, nil)
+}
+
+func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), released *move) {
 	c.mu.Lock()
 	if err := c.mu.err; err != nil {
 		c.mu.Unlock()
 		done(err)
+		return
+	}
+	if mv := c.detour(spec.Queue, released); mv != nil && spec.Priority != RelocationPriority {
+		repeat := func(at *Client, released *move) { at.attach(spec, to, done, released) }
+		c.followForChannel(mv, spec.Channel, spec.ID, repeat, func() { done(queue.ErrConsumer) })
 		return
 	}
 	uncredited := 0
@@ -48,15 +58,16 @@ func (c *Client) Attach(spec queue.Consumer, to *Receiver, done func(error)) {
 	if spec.Pulls {
 		uncredited = int(spec.MaxUnwritten)
 	}
-	c.callLocked(NewAttach(spec, uncredited, nil), func(m *Message) {
+	answered := func(at *Client, m *Message) {
 		err := m.Err()
 		if err != nil {
-			c.mu.Lock()
-			c.mu.consumers.remove(spec.ID)
-			c.mu.Unlock()
+			at.mu.Lock()
+			at.mu.consumers.remove(spec.ID)
+			at.mu.Unlock()
 		}
 		done(err)
-	})
+	}
+	c.callLocked(&call{message: *NewAttach(spec, uncredited, nil), answer: answered, queue: spec.Queue})
 	c.mu.consumers.put(spec.ID, &consumer{Consumer: spec, to: to, uncredited: uncredited})
 	if spec.OfLink {
 		c.mu.channels.open(spec.Channel).ofLink = true
@@ -66,17 +77,29 @@ func (c *Client) Attach(spec queue.Consumer, to *Receiver, done func(error)) {
 
 // Detach removes a consumer. The consumer gets no delivery after the callback is called. The channel
 // keeps the consumer's unacked messages.
-func (c *Client) Detach(id queue.ConsumerID, done func()) { c.detach(id, false, done) }
-
-// detach implements Detach and Leave. The flag is true if the consumer detaches only to attach again in the group to
-// which its queue is relocated.
-func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
-	c.Call(NewDetach(id, follows), func(*Message) {
-		c.mu.Lock()
-		c.mu.consumers.forget(id)
-		c.mu.Unlock()
+func (c *Client) Detach(id queue.ConsumerID, done func()) {
+	answered := func(at *Client, _ *Message) {
+		at.mu.Lock()
+		at.mu.consumers.forget(id)
+		at.mu.Unlock()
 		done()
-	})
+	}
+	c.call(&call{message: *NewDetach(id, false), answer: answered}, nil)
+}
+
+// Precedence returns a consumer's rank in the choice of a single active consumer, or 0 for an unknown consumer.
+func (c *Client) Precedence(id queue.ConsumerID) uint64 {
+	c.mu.Lock()
+	if f := c.mu.consumers.all[id]; f != nil {
+		defer c.mu.Unlock()
+		return f.Precedence
+	}
+	mv := c.Moves.find(c.queueOf(id))
+	c.mu.Unlock()
+	if holder := mv.holder(); holder != nil && holder != c {
+		return holder.Precedence(id)
+	}
+	return 0
 }
 
 // Credit reports that n deliveries of a consumer were written to the socket. For a no-ack consumer, the last argument
@@ -86,7 +109,16 @@ func (c *Client) detach(id queue.ConsumerID, follows bool, done func()) {
 // repeats each delivery that the Client has neither reported as unacked nor settled. MsgCredit alone can't prevent
 // that, because it may be lost with the lane. The settlement can: it is a submission, which the Client sends again.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
+	c.credit(id, n, written, nil)
+}
+
+func (c *Client) credit(id queue.ConsumerID, n int, written []entry.Range, released *move) {
 	c.mu.Lock()
+	if mv := c.detour(c.queueOf(id), released); mv != nil {
+		c.mu.Unlock()
+		mv.follow(func(to *Client, released *move) { to.credit(id, n, written, released) })
+		return
+	}
 	defer c.mu.Unlock()
 	f := c.mu.consumers.all[id]
 	if f == nil || c.mu.err != nil {
@@ -122,101 +154,80 @@ func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Subm
 // A prefetch of 0 means no limit.
 func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.channels.open(id).prefetch = prefetch
+	ch := c.mu.channels.open(id)
+	var others []*Client
+	if ch.prefetch != prefetch { // Two Clients may list each other.
+		others = ch.otherClients
+	}
+	ch.prefetch = prefetch
 	c.toLeader(NewLimit(id, prefetch))
+	c.mu.Unlock()
+	for _, other := range others {
+		other.Limit(id, prefetch)
+	}
 }
 
 // Get takes one message for a channel.
 func (c *Client) Get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(GetReply)) {
+	c.get(q, id, noAck, done, nil)
+}
+
+func (c *Client) get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(GetReply), released *move) {
 	c.mu.Lock()
 	if c.mu.err != nil {
 		c.mu.Unlock()
 		done(GetReply{Err: raftgroup.ErrStopping})
 		return
 	}
+	if mv := c.detour(q, released); mv != nil {
+		repeat := func(to *Client, released *move) { to.get(q, id, noAck, done, released) }
+		c.followForChannel(mv, id, 0, repeat, func() { done(GetReply{}) })
+		return
+	}
 	defer c.mu.Unlock()
 	c.mu.channels.open(id) // Record the channel, so that the next leader learns that it is open.
-	c.callLocked(NewGet(id, q, noAck), func(m *Message) {
-		switch err := m.Err(); {
-		case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
-			done(GetReply{Err: err})
-			return
-		// The leader reports an empty queue as ErrNoMessage. Any other reply without a delivery counts as empty too.
-		case err != nil || len(m.Deliveries) != 1:
-			done(GetReply{})
-			return
-		}
-		d := m.Deliveries[0]
-		reply := GetReply{Found: true, Delivery: d, Epoch: m.epoch, Remaining: m.remaining()}
-		c.mu.Lock()
-		// Keep the reply's inline body, if it has one, until the connection calls TakeBody.
-		c.keepBodies(m)
-		c.mu.Unlock()
-		if noAck {
-			reply.Written = func() { c.Submit(settlement(id, q, []entry.Range{{First: d.Message, Last: d.Message}})) }
-		}
-		done(reply)
-	})
+	answered := func(at *Client, m *Message) { done(at.getReply(m, noAck)) }
+	c.callLocked(&call{message: *NewGet(id, q, noAck), answer: answered, queue: q})
+}
+
+// getReply decodes the answer to a MsgGet.
+func (c *Client) getReply(m *Message, noAck bool) GetReply {
+	switch err := m.Err(); {
+	case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
+		return GetReply{Err: err}
+	// The leader reports an empty queue as ErrNoMessage. Any other reply without a delivery counts as empty too.
+	case err != nil || len(m.Deliveries) != 1:
+		return GetReply{}
+	}
+	d := m.Deliveries[0]
+	reply := GetReply{Found: true, Delivery: d, Group: c.Group, Epoch: m.epoch, Remaining: m.remaining()}
+	c.mu.Lock()
+	// Keep the reply's inline body, if it has one, until the connection calls TakeBody.
+	c.keepBodies(m)
+	c.mu.Unlock()
+	if noAck {
+		reply.Written = func() { c.Submit(settlement(d.Channel, d.Queue, []entry.Range{{First: d.Message, Last: d.Message}})) }
+	}
+	return reply
 }
 
 // DeadLetter dead-letters messages that a channel has rejected. Their queue must have a dead-letter
 // exchange. The callback is called when the dead letters are enqueued, or when the broker stops.
 func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
-	c.Call(NewDeadLetter(id, q.ID, ranges), func(*Message) {
-		c.mu.Lock()
-		if ch := c.mu.channels[id]; ch != nil {
+	answered := func(at *Client, _ *Message) {
+		at.mu.Lock()
+		if ch := at.mu.channels[id]; ch != nil {
 			for _, r := range ranges {
 				ch.remove(q.ID, r)
 			}
 			// A closed channel is kept until its last rejected message is dead-lettered. If the session has resumed
 			// meanwhile, the Client has reported that channel as open. So close it at the leader again.
-			if c.mu.channels.forgetClosed(id) {
-				c.toLeader(NewClose(id))
+			if at.mu.channels.forgetClosed(id) {
+				at.toLeader(NewClose(id))
 			}
 		}
-		c.mu.Unlock()
+		at.mu.Unlock()
 		done()
-	})
-}
-
-// CloseChannel is like EndChannel, but counts all unacked messages as failed deliveries, because the client may have
-// seen them all.
-func (c *Client) CloseChannel(id queue.ChannelID, done func()) { c.EndChannel(id, nil, false, done) }
-
-// EndChannel detaches the consumers of a channel and requeues its unacked messages. Only the messages in the argument
-// "failed" count against their delivery limit; nil stands for all messages. The flag sentAway is true if this broker
-// has disconnected the client, because the broker stops, drains or fails. An auto-delete queue on disk then waits for
-// a new consumer, instead of being deleted.
-func (c *Client) EndChannel(id queue.ChannelID, failed Failed, sentAway bool, done func()) {
-	c.mu.Lock()
-	if c.mu.err != nil {
-		c.mu.Unlock()
-		done()
-		return
 	}
-	c.requeueUnacked(id, failed)
-	if len(c.mu.channels) == 0 {
-		c.mu.inlineBodies.clear() // No channel is left to write these bodies.
-	}
-	for _, n := range c.mu.consumers.keysOf(id) {
-		c.mu.consumers.remove(n)
-	}
-	// These are the channel's pending gets and attaches. They fail below, outside the lock.
-	withdrawn := c.mu.calls.withdraw(id)
-	connected := c.mu.state != disconnected
-	if connected {
-		request := NewClose(id)
-		if sentAway {
-			request = NewSentAway(id)
-		}
-		c.callLocked(request, func(*Message) { done() })
-	}
-	c.mu.Unlock()
-	for _, w := range withdrawn {
-		w.answer(NewReply(queue.ErrConsumer))
-	}
-	if !connected {
-		done() // The next leader never learns of the channel.
-	}
+	c.call(&call{message: *NewDeadLetter(id, q.ID, ranges), answer: answered}, nil)
 }

@@ -19,13 +19,14 @@ func (m *Message) Drains() bool { return m.flag(0) }
 // Reclaim takes back a consumer's credit, and calls the callback when the leader has answered. The caller must give
 // the consumer no credit until the callback has run.
 func (c *Client) Reclaim(id queue.ConsumerID, drain bool, done func()) {
-	c.Call(NewReclaim(id, drain), func(*Message) {
-		c.mu.Lock()
-		if f := c.mu.consumers.all[id]; f != nil {
+	answered := func(at *Client, _ *Message) {
+		at.mu.Lock()
+		if f := at.mu.consumers.all[id]; f != nil {
 			// The remaining credit is MaxUnwritten minus uncredited, so this leaves none.
 			f.uncredited = int(f.MaxUnwritten)
 		}
-		c.mu.Unlock()
+		at.mu.Unlock()
 		done()
-	})
+	}
+	c.call(&call{message: *NewReclaim(id, drain), answer: answered}, nil)
 }

@@ -56,7 +56,7 @@ func (c *Client) EndGone() {
 	for _, n := range slices.Sorted(maps.Keys(calls)) {
 		w := calls[n]
 		delete(cancelled, w.message.Consumer.ID) // A consumer with a pending attach or detach gets an answer, not a cancel.
-		w.answer(NewReply(queue.ErrNoQueue))
+		w.answer(c, NewReply(queue.ErrNoQueue))
 	}
 	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
 		// The argument true says that no leader has reported a deletion. The connection then treats the queue as

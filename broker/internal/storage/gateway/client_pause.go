@@ -22,12 +22,13 @@ func (c *Client) checkSession(now time.Time) {
 	// The check borrows the call MsgHasMember, and ignores the content of the answer. In every release, the leader
 	// answers this call only in a live session, and only after a majority has confirmed its leadership. So any
 	// answer proves that the session is alive.
-	c.callLocked(NewHasMember(0), func(answer *Message) {
+	answered := func(_ *Client, answer *Message) {
 		if answer != nil && c.confirmSession(greeting, epoch) {
 			// Tell the connections, which have held their deliveries back since the pause.
 			c.OnOwnership()
 		}
-	})
+	}
+	c.callLocked(&call{message: *NewHasMember(0), answer: answered})
 }
 
 // confirmSession records that the session was alive in the given epoch; each pause starts a new epoch. The parameter

@@ -45,11 +45,16 @@ func (c *Client) Receive(from string, m *Message) {
 			c.OnOwnership() // The connections have held their deliveries back since a pause: see Ownership.
 		}
 	case MsgReply:
+		if m.isMoved() {
+			c.repeatSoon(c.mu.calls.all[m.Call])
+			c.mu.Unlock()
+			return
+		}
 		c.mu.consumers.noteReply(m)
 		answered := c.takeAnswered(m)
 		c.mu.Unlock()
 		if answered != nil {
-			answered.answer(m)
+			answered.answer(c, m)
 		}
 	case MsgDeliver:
 		var onStack [4]deliveryBatch
@@ -57,7 +62,7 @@ func (c *Client) Receive(from string, m *Message) {
 		epoch := c.mu.epoch
 		c.mu.Unlock()
 		for _, b := range batches {
-			b.to.Deliver(m.Deliveries[b.start:b.end], epoch)
+			b.to.Deliver(m.Deliveries[b.start:b.end], c.Group, epoch)
 		}
 		c.takeResults(m)
 	case MsgCancelled:

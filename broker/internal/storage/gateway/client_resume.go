@@ -82,7 +82,7 @@ func (c *Client) Tick() (idle bool) {
 	c.mu.Unlock()
 
 	for _, pending := range needless {
-		pending.answer(NewReply(nil))
+		pending.answer(c, NewReply(nil))
 	}
 	if gone {
 		c.EndGone()

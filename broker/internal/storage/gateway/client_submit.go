@@ -27,15 +27,20 @@ import (
 
 // Submit sends a submission to the group. Submissions are sent in the order of the calls. The
 // callback s.Done is called with the result, even if the leader changes meanwhile.
-func (c *Client) Submit(s *Submission) {
+func (c *Client) Submit(s *Submission) { c.submit(s, nil) }
+
+func (c *Client) submit(s *Submission, released *move) {
 	c.mu.Lock()
 	err := c.mu.err
-	if err == nil {
-		c.submitLocked(s)
-	}
-	c.mu.Unlock()
-	if err != nil {
+	switch {
+	case err != nil:
+		c.mu.Unlock()
 		s.callDone(raftgroup.Outcome{Err: err})
+	case c.mustSplit(s, released):
+		c.submitInParts(s, released)
+	default:
+		c.submitLocked(s)
+		c.mu.Unlock()
 	}
 }
 
@@ -104,7 +109,7 @@ func (c *Client) submission(term, seq uint64) *Submission {
 func (c *Client) Withdraw(s *Submission) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// If the Client was already stopped when Submit was called, s never got a sequence number.
+	// s has no sequence number if the Client was stopped already, or has submitted it in parts.
 	if c.mu.submissions.covers(s.seq) {
 		c.mu.submissions.remove(s.seq)
 		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.SubmittedSeq() == s.seq })

@@ -24,6 +24,8 @@ var (
 	ErrDeadLettering = errors.New("broker: the queue has pending dead letters")
 	// ErrNoMessage answers a MsgGet for an empty queue, and a MsgFetch for a message that is gone.
 	ErrNoMessage = errors.New("broker: no such message")
+	// ErrMoved answers a call for a frozen queue. The Client repeats the call, so no caller sees this error: see Moves.
+	ErrMoved = errors.New("broker: the queue is changing its group")
 )
 
 // RemoteError is an error that another broker reported.
@@ -35,10 +37,12 @@ func (e RemoteError) Error() string { return string(e) }
 // nil, for success. Without a text, codeFailed stands for queue.ErrConsumer.
 var errorsByCode = [...]error{
 	1: queue.ErrNoQueue, 2: queue.ErrExclusiveUse, codeNoMessage: ErrNoMessage, codeFailed: queue.ErrConsumer,
-	5: ErrNotEmpty, 6: ErrInUse, 7: ErrDeadLettering,
+	5: ErrNotEmpty, 6: ErrInUse, 7: ErrDeadLettering, codeMoved: ErrMoved,
 }
 
-const codeNoMessage, codeFailed = 3, 4
+const codeNoMessage, codeFailed, codeMoved = 3, 4, 8
+
+func (m *Message) isMoved() bool { return m.code == codeMoved }
 
 // NewReply answers a call with an error, or with nil for success.
 func NewReply(err error) *Message {

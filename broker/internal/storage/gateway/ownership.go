@@ -41,8 +41,20 @@ type OwnershipKey struct {
 // argument "now" is the current epoch, which is later.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.ownerships.of(key, message, arrived, now)
+	own, mv := c.mu.ownerships.of(key, message, arrived, now), c.detour(key.Queue, nil)
+	wasRefused := c.mu.ownerships.hasRefused(key, message, arrived)
+	c.mu.Unlock()
+	if mv == nil {
+		return own
+	}
+	switch home := mv.home.Load(); {
+	case wasRefused: // That was before the queue moved.
+		return Reassigned
+	case home == nil:
+		return Unknown
+	default:
+		return home.OwnershipOf(key, message, arrived, now)
+	}
 }
 
 // maxRefusals is the number of epochs for which the leader's refusals of claims are kept. A delivery
@@ -102,16 +114,24 @@ func (o *ownerships) finish(epoch uint32) {
 
 // of returns the ownership of a delivery from an earlier epoch.
 func (o *ownerships) of(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
-	if !o.known(now) {
+	switch {
+	case !o.known(now):
 		return Unknown
+	case o.hasRefused(key, message, arrived):
+		return Reassigned
 	}
+	return Owned
+}
+
+// hasRefused reports whether a leader has refused the claim to a delivery that arrived in the given epoch.
+func (o *ownerships) hasRefused(key OwnershipKey, message entry.MessageID, arrived uint32) bool {
 	for _, r := range o.finished {
 		// A refusal applies only to a delivery that arrived before the refusal's epoch began.
 		if s := r.messages[key]; r.epoch > arrived && s != nil && s.Has(message) {
-			return Reassigned
+			return true
 		}
 	}
-	return Owned
+	return false
 }
 
 // reassigned handles MsgReassigned, a leader's refusal of a claim. The channel and its no-ack consumers lose the

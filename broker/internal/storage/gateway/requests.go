@@ -13,7 +13,7 @@ import (
 // Client.Stream and Client.SearchStream are not here, because connections call them through messaging.Group.
 type Requests struct{ leader caller }
 
-// caller sends a call to a group's leader, and waits for the answer. Client implements it. With an error,
+// caller sends a call to a group's leader, and waits for the answer. With an error,
 // callAndWait returns an empty message, never nil. So a method may decode the answer without checking the error, and
 // gets zero values.
 type caller interface {

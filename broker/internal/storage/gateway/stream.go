@@ -51,7 +51,7 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queue.StreamInfo, error) {
 	// After an error, m is an empty message, which decodes to zero values.
-	m, err := c.callAndWait(ctx, NewStream(q, name))
+	m, err := c.Here.leader.callAndWait(ctx, NewStream(q, name))
 	return m.streamInfo(), err
 }
 
@@ -84,7 +84,7 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
-	m, err := c.callAndWait(ctx, NewStreamSearch(q, since))
+	m, err := c.Here.leader.callAndWait(ctx, NewStreamSearch(q, since))
 	if m.flag(searchReplyFlag) { // After an error, m is an empty message, so it has no flag.
 		return m.m, int64(m.seq), nil
 	}

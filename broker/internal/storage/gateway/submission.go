@@ -39,6 +39,9 @@ type Submission struct {
 	// fsync: see raftgroup.Submission. The flag is not sent to a leader on another broker.
 	Early bool
 
+	// Here is set if the ops must go to the Client's own group, even if their queues are held or have left it.
+	Here bool
+
 	// weak is set if Quorum is a weak quorum: see isWeak.
 	weak bool
 	// finished is set if Done was already called, but the submission is kept until it is applied, so that a new

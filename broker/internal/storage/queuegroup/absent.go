@@ -1,11 +1,13 @@
 package queuegroup
 
 import (
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -38,6 +40,8 @@ type absence struct {
 	// orphans are the in-memory queues that have lost their last known consumer, but may have one at an absent
 	// broker. Queues on disk need no such list, because autoDelete has timers for them.
 	orphans []entry.QueueID
+	// unreported holds the end of the grace for each queue that has moved here without the report of some broker.
+	unreported map[entry.QueueID]time.Time
 }
 
 // limit returns the given time, but at most the end of the grace.
@@ -86,7 +90,22 @@ func (a *absence) assumedUse(now time.Time) time.Time {
 // missesConsumer reports whether the leader still counts on a consumer of a queue at an absent broker. While it
 // does, the end of another consumer doesn't trigger auto-delete, even if that consumer attached after the broker was
 // lost.
-func (a *absence) missesConsumer(q entry.QueueID) bool { return a.missed[q] && a.awaitsBroker() }
+func (a *absence) missesConsumer(q entry.QueueID) bool {
+	return (a.missed[q] && a.awaitsBroker()) || a.lacksReport(q)
+}
+
+// missReport records that a queue has moved here, and that a broker has not reported its consumers in time.
+func (a *absence) missReport(q entry.QueueID) {
+	now := a.replica.Loop.Now()
+	maps.DeleteFunc(a.unreported, func(_ entry.QueueID, end time.Time) bool { return end.Before(now) })
+	base.Put(&a.unreported, q, now.Add(absenceGrace))
+}
+
+// lacksReport reports whether the leader still counts on consumers that a queue has had in its former group.
+func (a *absence) lacksReport(q entry.QueueID) bool {
+	end, listed := a.unreported[q]
+	return listed && a.replica.Loop.Now().Before(end)
+}
 
 // leavesOrphan reports whether a queue in memory may have a consumer at an absent broker, after its last known one
 // has ended.

@@ -149,10 +149,15 @@ func (a *attachments) detach(id queue.ConsumerID, how parting, done func()) {
 	}
 }
 
-// cancel removes a consumer whose queue was deleted, and tells its client.
-func (a *attachments) cancel(spec queue.Consumer) {
-	if c := a.consumers.byID[spec.ID]; c != nil {
-		a.consumers.remove(c)
+// cancel removes a consumer whose queue has left the group. It tells the client, unless the queue has moved, in which
+// case the consumer goes on in the new group.
+func (a *attachments) cancel(spec queue.Consumer, hasMoved bool) {
+	c := a.consumers.byID[spec.ID]
+	if c == nil {
+		return
+	}
+	a.consumers.remove(c)
+	if !hasMoved {
 		c.session.gateway.Send(gateway.NewCancelled(c.ID))
 	}
 }

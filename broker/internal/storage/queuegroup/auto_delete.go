@@ -205,7 +205,7 @@ func (a *autoDelete) mayEnd(id entry.QueueID) bool {
 	if !a.deletions.isThereToStay(id) || a.requeues.isPending(id) || a.deaths.HasJobs(id) {
 		return false
 	}
-	return !a.relocations.isSealed(id) && a.relocations.isAtRest(id)
+	return a.relocations.isAtRest(id)
 }
 
 // consumerGone records that a queue lost a consumer. If that deletes the queue at once, the callback waits for the

@@ -18,6 +18,7 @@ type claims struct {
 	deaths      *deaths.Tracker
 	consumers   *consumers
 	sessions    *sessionLog
+	absence     *absence
 	relocations *relocations
 }
 
@@ -49,7 +50,7 @@ func (cs *claims) restoreUnacked(
 // has the queue's single active consumer, that channel alone may hold messages.
 func (cs *claims) mustRefuseAll(s *sessionChannels, channel queue.ChannelID, q entry.QueueID) bool {
 	servedElsewhere := cs.relocations.hasDeparted(q) || cs.replica.Dispatcher.ActiveElsewhere(q, channel)
-	return servedElsewhere && cs.sessions.MayBeReassigned(s.gateway.ID())
+	return servedElsewhere && (cs.sessions.MayBeReassigned(s.gateway.ID()) || cs.absence.lacksReport(q))
 }
 
 // lostAmong returns the refused messages that a channel has really lost. The dispatcher also refuses those that the

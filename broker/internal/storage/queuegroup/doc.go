@@ -47,7 +47,8 @@
 //	a queue is deleted by a client or by the topology        Deletions        deletion.go, lost.go
 //	a queue is deleted because it is unused (x-expires)      queueExpiry      queue_ttl.go
 //	an auto-delete queue loses its last consumer             autoDelete       auto_delete.go
-//	a queue is relocated to or from another group            relocations      relocation*.go
+//	a queue moves to or from another group                   Moves            moves.go
+//	a relocation from below format level 7 ends              relocations      relocation*.go, expel.go
 //	a policy changes a queue's settings                      Policies         policies.go
 //	a delayed message becomes ready                          Delays           delays.go
 //	a stream's files are written, synced and trimmed         streams          streams.go

@@ -70,6 +70,7 @@ type Group struct {
 	purges         *purges
 	demand         *demand
 	Operator       *Operator
+	Moves          *Moves
 }
 
 // ID returns the group's number. Safe from any goroutine.

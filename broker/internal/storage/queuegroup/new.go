@@ -85,7 +85,8 @@ func (g *Group) addDeletionParts(c *Config) {
 // addRequestParts creates the parts that serve the requests of gateways and operators.
 func (g *Group) addRequestParts(c *Config) {
 	g.claims = &claims{
-		replica: g.Replica, deaths: g.Deaths, consumers: g.consumers, sessions: g.sessions, relocations: g.relocations,
+		replica: g.Replica, deaths: g.Deaths, consumers: g.consumers, sessions: g.sessions, absence: g.absence,
+		relocations: g.relocations,
 	}
 	g.attachments = &attachments{
 		replica: g.Replica, recorder: g.recorder, consumers: g.consumers, ttl: g.ttl, early: g.early,
@@ -121,4 +122,5 @@ func (g *Group) addRequestParts(c *Config) {
 	g.purges = &purges{replica: g.Replica, delays: g.Delays, server: c.Server}
 	g.demand = &demand{replica: g.Replica, relocations: g.relocations}
 	g.Operator = &Operator{replica: g.Replica, early: g.early, relocations: g.relocations, server: c.Server}
+	g.Moves = &Moves{replica: g.Replica, deaths: g.Deaths, absence: g.absence, operator: g.Operator}
 }

@@ -20,7 +20,8 @@ type Operator struct {
 	relocations *relocations
 	server      *gateway.Server
 
-	deposed base.Signal // this broker has lost the lead, or the loop has ended
+	leaving map[entry.QueueID]bool // the queues that are about to be handed over: see Moves.StopClaims
+	deposed base.Signal            // this broker has lost the lead, or the loop has ended
 }
 
 // Browse returns up to limit messages of a queue, starting after the given id. It changes nothing. The messages are
@@ -91,9 +92,7 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 // caller may settle them instead of calling Unclaim.
 func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = o.change(ctx, func() error {
-		if o.relocations.isSealed(q) {
-			// The queue is being relocated. A message that was published after the seal gets another id in the new
-			// group, so the caller could not rely on the claimed ids.
+		if o.leaving[q] || o.relocations.isSealed(q) {
 			return errSealed
 		}
 		claimed, term = o.replica.Dispatcher.Claim(q, ranges), o.replica.Loop.Term()

@@ -198,6 +198,13 @@ func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message
 		return
 	}
 	var refs []entry.Ref
+	if len(m.Ranges) > 0 { // gateway.Client.Locate asks for one message.
+		if message, there := qs.replica.State.Message(m.Queue, m.Ranges[0].First); there {
+			refs = append(refs, message.Ref)
+		}
+		reply(gateway.NewBrowseReply(refs))
+		return
+	}
 	qs.replica.Dispatcher.Browse(m.Queue, 0, func(one queue.Browsed) bool {
 		refs = append(refs, one.Ref)
 		return true

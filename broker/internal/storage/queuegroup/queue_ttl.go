@@ -71,7 +71,7 @@ func (e *queueExpiry) deleteUnused() {
 		}
 		expires := q.lastUsed.Add(q.unusedFor)
 		switch {
-		case e.replica.Dispatcher.Consumers(q.id) > 0, e.hasDelayed(q.id):
+		case e.replica.Dispatcher.Consumers(q.id) > 0, e.hasDelayed(q.id), e.absence.lacksReport(q.id):
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(q.unusedFor))
 		case e.relocations.isMoving(q.id): // The other group may have consumers, so the time begins anew after the relocation.

@@ -9,7 +9,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// This file is a group's part in relocating a queue between groups: see package relocation. The carrier is the
+// This file is a group's part in a relocation that began below format level 7: see package relocation. Later moves use
+// moves.go instead.
+//
+// The carrier is the
 // consumer that takes the queue's messages to its new group. A client's consumer "follows" the queue: its connection
 // detaches it here, and attaches it there.
 //

@@ -11,7 +11,8 @@ import (
 // has the queue's record, whose Home names up to three groups. Each group's log has the ops that concern that group.
 // The local topology may lag behind the logs.
 //
-// A queue goes from group A to group B in these steps. The last column says how the methods' results change.
+// A move from format level 7 on (moves.go) matters here only while the queue is frozen, which counts as sealed. Below
+// that level, a queue went from group A to group B in these steps. The last column says how the methods' results change.
 //
 //	source     step                          results
 //	topology   Home{Group: A}                in A, isAtRest is true
@@ -28,14 +29,10 @@ var errSealed = errors.New("the queue is moving to another group: try again")
 // ErrInTransit is returned while a queue's delayed messages are on their way to another group.
 var ErrInTransit = errors.New("the queue is changing its group: try again")
 
-// isAtRest reports whether the local topology has the queue in this group, with no relocation under way. An
-// auto-delete queue is deleted only then, because it may otherwise have consumers in another group.
-func (rel *relocations) isAtRest(id entry.QueueID) (is bool) {
-	rel.replica.Topology.View(func(s *topology.State) {
-		q := s.QueueByID(id)
-		is = q != nil && staysIn(q, rel.replica.ID)
-	})
-	return is
+// isAtRest reports whether this group alone has the queue's consumers. An auto-delete queue is deleted only then.
+func (rel *relocations) isAtRest(id entry.QueueID) bool {
+	q := rel.replica.Record(id)
+	return q != nil && !rel.isSealed(id) && (q.Move.To != 0 || staysIn(q, rel.replica.ID))
 }
 
 // isMoving reports whether another group may have the queue too. The timer for x-expires begins anew meanwhile.

@@ -33,6 +33,10 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	s := channelsOf(from)
 	reply := func(r *gateway.Message) { from.Reply(m, r) }
 	done := func() { reply(gateway.NewReply(nil)) }
+	if g.Moves.turnsAway(m) {
+		reply(gateway.NewReply(gateway.ErrMoved))
+		return
+	}
 	switch m.Kind {
 	case gateway.MsgAttach:
 		g.attachRequests.serveAttach(s, m, reply)
@@ -71,8 +75,8 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.Deaths.AfterJobs(m.Queue, from.IfServed(done))
 	case gateway.MsgDemand:
 		g.demand.await(from, m)
-	case gateway.MsgAdopt:
-		from.AfterReadIndex(func() { g.relocations.serveAdopt(m, reply) })
+	case gateway.MsgAdopt: // An older release begins a move.
+		reply(gateway.NewReply(errSealed))
 	case gateway.MsgBrowse:
 		g.server.AfterRecovery(func() { from.AfterReadIndex(func() { g.questions.serveBrowse(m, reply) }) })
 	case gateway.MsgExpiries:

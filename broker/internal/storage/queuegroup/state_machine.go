@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -79,7 +80,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	if g.Replica.Dispatcher != nil {
 		// Only the leader has a dispatcher. Its method Applied returns the consumers of deleted queues.
 		for _, c := range g.Replica.Dispatcher.Applied(fx) {
-			g.attachments.cancel(c)
+			g.attachments.cancel(c, slices.Contains(fx.Vacated, c.Queue))
 		}
 		g.expiry.applied(fx)
 		g.autoDelete.applied(fx)
@@ -88,6 +89,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.memory.warnOfUnannotated(fx.Unannotated)
 		g.streams.applied(fx)
 		g.forecaster.applied(fx.Results)
+		g.Moves.applied(fx)
 		g.relocations.applied(fx)
 	}
 	for i := range fx.Results {

@@ -128,7 +128,7 @@ func (c *carrier) change(f func()) {
 	}
 }
 
-func (c *carrier) deliver(deliveries []queue.Delivery, _ uint32) {
+func (c *carrier) deliver(deliveries []queue.Delivery, _ entry.GroupID, _ uint32) {
 	c.change(func() {
 		c.mu.deliveries = append(c.mu.deliveries, deliveries...)
 		c.mu.messages += len(deliveries)
@@ -183,7 +183,7 @@ func (c *carrier) run(ctx context.Context) {
 // waits for the former group's pending dead letters, so that the new group's dead letters don't
 // overtake them. It reports whether the carrier may continue.
 func (c *carrier) depart(ctx context.Context) bool {
-	left, err := c.from.Requests.Count(ctx, c.queue.ID)
+	left, err := c.from.Here.Count(ctx, c.queue.ID)
 	if err != nil {
 		return errors.Is(err, queue.ErrNoQueue)
 	}
@@ -197,7 +197,7 @@ func (c *carrier) depart(ctx context.Context) bool {
 	}
 	waiting, cancel := context.WithTimeout(ctx, deadLetterTime)
 	defer cancel()
-	if err := c.from.Requests.AwaitDeadLetters(waiting, c.queue.ID); errors.Is(err, context.DeadlineExceeded) {
+	if err := c.from.Here.AwaitDeadLetters(waiting, c.queue.ID); errors.Is(err, context.DeadlineExceeded) {
 		c.config.Logger.Warn("relocating a queue whose dead letters are still pending: later dead letters may overtake them",
 			"queue", c.queue.Name, "vhost", c.queue.Vhost)
 	}
@@ -214,7 +214,7 @@ func (c *carrier) attach(ctx context.Context) bool {
 		MaxUnwritten: prefetch, Priority: gateway.RelocationPriority,
 	}
 	for pause := backoff.Min; ctx.Err() == nil && !base.IsClosed(c.stopping); pause = backoff.After(pause) {
-		if !c.single && c.from.Requests.DetachClients(ctx, c.queue.ID) != nil {
+		if !c.single && c.from.Here.DetachClients(ctx, c.queue.ID) != nil {
 			return false
 		}
 		attached := make(chan error, 1)
@@ -335,7 +335,7 @@ func (c *carrier) expiries(ctx context.Context, deliveries []queue.Delivery) ([]
 	for i := range deliveries {
 		ranges[i] = entry.Range{First: deliveries[i].Message, Last: deliveries[i].Message}
 	}
-	return c.from.Requests.Expiries(ctx, c.queue.ID, ranges)
+	return c.from.Here.Expiries(ctx, c.queue.ID, ranges)
 }
 
 // submitDelivered is submit for messages that were delivered to the carrier. In no-ack mode, the credit

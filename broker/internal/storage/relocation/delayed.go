@@ -24,7 +24,7 @@ func (p *delayedPass) isUnderWay() bool { return p.next != 0 }
 
 // startDelayed begins a pass, and carries its first page. REQUIRES: the carrier is idle.
 func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
-	ahead, err := c.to.Requests.Ahead(ctx, c.from.Requests.Time)
+	ahead, err := c.to.Here.Ahead(ctx, c.from.Here.Time)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (c *carrier) startDelayed(ctx context.Context, number uint64) error {
 
 // carryDelayed submits the next page of delayed messages to the new group, or ends the pass.
 func (c *carrier) carryDelayed(ctx context.Context) error {
-	page, err := c.from.Requests.Delayed(ctx, c.queue.ID, c.delayed.number, c.delayed.next)
+	page, err := c.from.Here.Delayed(ctx, c.queue.ID, c.delayed.number, c.delayed.next)
 	c.delayed.next = 0
 	if err != nil {
 		return err

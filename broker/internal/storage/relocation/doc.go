@@ -1,7 +1,7 @@
-// Package relocation carries the messages of a relocated queue to its new group, while
-// clients use the queue.
+// Package relocation finishes the relocations that a release below format level 7 has begun. Package grouping has the
+// moves of this release, which don't use it.
 //
-// Package metadata describes how a queue switches groups. After the switch, the queue's publishers
+// Such a release switched a queue's group first. After the switch, the queue's publishers
 // and consumers use the new group. The former group's messages are then carried over in these steps:
 //
 //  1. The former group's leader records a departure in the log (queue.AppendDepart). From then on,

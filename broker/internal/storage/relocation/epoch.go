@@ -53,7 +53,7 @@ func (c *carrier) drop(ctx context.Context) (finished bool, err error) {
 	if _, err := c.from.SubmitAndWait(ctx, queue.AppendVacate(raftgroup.TakeOps(), c.queue.ID, c.queue.Epoch)); err != nil {
 		return false, err
 	}
-	if _, err := c.from.Requests.Count(ctx, c.queue.ID); !errors.Is(err, queue.ErrNoQueue) {
+	if _, err := c.from.Here.Count(ctx, c.queue.ID); !errors.Is(err, queue.ErrNoQueue) {
 		return false, err
 	}
 	c.finish(ctx)

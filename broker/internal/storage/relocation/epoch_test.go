@@ -18,7 +18,7 @@ func TestAGroupSkipsTheOpsOfAReplacedCarrier(t *testing.T) {
 	testsupport.Must(t, err)
 	_, err = c.from.SubmitAndWait(t.Context(), queue.AppendDelete(c.takeOps(), c.queue.ID, false))
 	testsupport.Must(t, err)
-	if _, err := c.from.Requests.Count(t.Context(), c.queue.ID); err != nil {
+	if _, err := c.from.Here.Count(t.Context(), c.queue.ID); err != nil {
 		t.Errorf("BROKEN PROMISE: the carrier of an earlier hold has changed the queue: %v", err)
 	}
 }

@@ -87,7 +87,7 @@ func TestTheFormerGroupKeepsItsQueueUntilAllBrokersHaveFlushed(t *testing.T) {
 		c.config.CheckFlushed = func(index uint64) bool { return flushed && index == c.seen }
 		finished, err := c.advance(t.Context())
 		testsupport.Must(t, err)
-		_, err = c.from.Requests.Count(t.Context(), c.queue.ID)
+		_, err = c.from.Here.Count(t.Context(), c.queue.ID)
 		if dropped := errors.Is(err, queue.ErrNoQueue); dropped != flushed || finished != flushed {
 			t.Fatalf("flushed: %v, dropped: %v, finished: %v; want the queue dropped only after the flush", flushed, dropped, finished)
 		}

@@ -86,7 +86,7 @@ func carryLargeMessages(t *testing.T, delay time.Duration) (*carrier, *slowLeade
 // leftBehind returns how many messages the former group has, after all that the carrier has asked of it.
 func leftBehind(t *testing.T, c *carrier) uint64 {
 	<-time.After(time.Second) // Settlements may linger.
-	counts, err := c.from.Requests.Count(t.Context(), c.queue.ID)
+	counts, err := c.from.Here.Count(t.Context(), c.queue.ID)
 	testsupport.Must(t, err)
 	return counts.Messages()
 }

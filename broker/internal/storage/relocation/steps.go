@@ -77,7 +77,7 @@ func next(p phase, f facts) step {
 // whether the former group has dropped the queue. A step that fails leaves the phase as it is, so a later
 // call repeats it. REQUIRES: no pass over the delayed messages is under way.
 func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
-	left, err := c.from.Requests.Count(ctx, c.queue.ID)
+	left, err := c.from.Here.Count(ctx, c.queue.ID)
 	if errors.Is(err, queue.ErrNoQueue) {
 		return true, nil
 	}
@@ -120,7 +120,7 @@ func (c *carrier) advance(ctx context.Context) (finished bool, err error) {
 
 // expelConsumers ends the phase awaitingConsumers, so that one slow connection can't stop the queue.
 func (c *carrier) expelConsumers(ctx context.Context) error {
-	if err := c.from.Requests.DetachClients(ctx, c.queue.ID); err != nil {
+	if err := c.from.Here.DetachClients(ctx, c.queue.ID); err != nil {
 		return err
 	}
 	c.phase = carryingReady

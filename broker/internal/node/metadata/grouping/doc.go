@@ -1,24 +1,29 @@
 // Package grouping decides which group has a queue. The Assigner chooses the group of a new queue. The Relocator
 // takes queues to another group, when an operator asks for it or when the Spreader evens out the groups.
 //
-// # A relocation
+// # A move
 //
-// A queue is relocated to another group in five steps. hold.go has steps 1 to 4, and package relocation has step 5.
+// A queue moves from group A to group B in these steps. At each instant, at most one of them answers for it.
 //
-//  1. The topology records the destination. The queue is now held: its publishers wait.
-//  2. Each broker waits until its clients' earlier publishes have reached the old group, and then
-//     announces that they have arrived. This step is called the flush: see metadata.Flushes.
-//  3. The old group seals the queue. The new group adopts it, with all its state except the messages.
-//  4. The topology records the new group. Publishers and consumers switch to it.
-//  5. The existing messages are carried to the new group.
+//  1. Any broker records the destination in the topology (relocator.go).
+//  2. A's leader copies the contents of the messages to B, while A serves the queue (copy.go). It repeats that for the
+//     newer messages until few are left.
+//  3. A's leader records the hold (hold.go). Each broker keeps back its requests for the queue, and announces when A
+//     has answered the earlier ones. That is called the flush: see metadata.Flushes.
+//  4. A freezes the queue. B gets the last contents, and then the queue's whole state in one op.
+//  5. A's leader records that the queue is handed over. Each broker reports its consumers and unacked messages to B,
+//     and announces that too.
+//  6. B's leader thaws the queue, and records B as its group (finish.go). The brokers send the requests that they
+//     have kept back. A drops its frozen queue.
 //
-// A queue's record in the topology shows the progress in three fields, together called its Home. Group is the
-// present group. Next is the destination while the queue is held. Former is the old group during step 5. A Home
-// with neither Next nor Former is settled.
+// Clients wait from step 3 to step 6. topology.Move shows the queue's record at each step, queue/move.go has the
+// groups' ops, and gateway.Moves lets the requests follow the queue.
 //
-// If the broker that relocates the queue fails, the topology's leader undoes step 1: see OverdueHolds.
+// If a step up to 4 fails, the move is given up, and the record says why. If A's leader changes before step 5, the next
+// one begins again at step 2. A hold that nobody ends is cancelled by the topology's leader: see OverdueHolds. From
+// step 5 on, each leader of B continues.
 //
-// That broker may only have been slow, and may go on with its steps later. So each hold has an epoch, and every
-// later step names it. The topology and the groups refuse a step with an outdated epoch. Safety therefore
-// depends on no timeout. The timeouts only bound the publishers' wait.
+// A broker may only have been slow, and may go on with its steps later. So the copying and the hold each have an
+// epoch, and every step names it. The topology and the groups refuse a step with an outdated epoch. Safety therefore
+// depends on no timeout. The timeouts only bound the clients' wait.
 package grouping

@@ -3,160 +3,175 @@ package grouping
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
+const (
+	// holdTime is the timeout for the steps from the hold to the handover. doc.go lists the steps.
+	holdTime = 2 * time.Second
+	// prepareTime is the timeout for the waits that precede the hold.
+	prepareTime = 10 * time.Second
+	// maxHandOver bounds the bytes of the op HandOver.
+	maxHandOver = 48 << 20
+)
+
+// These errors say why a move was given up.
 var (
-	errNewGroupRefuses = fmt.Errorf("%w: another move of the queue has begun, or the other group still has messages from an earlier one", ErrNotNow)
-	errOldGroupRefuses = fmt.Errorf("%w: the queue is being deleted, or it deduplicates without a window and is not empty", ErrNotNow)
+	// A move must wait for the requests that are in flight to the old group. A broker that is unreachable may have such
+	// requests, and can't report their arrival.
+	errAway   = errors.New("queues move only while all brokers are reachable, and none is stalled")
+	errBehind = errors.New("a broker still has requests in flight")
+
+	errSlow      = errors.New("the brokers have taken too long to hand the queue over")
+	errRefused   = errors.New("the new group lacks a message, or still has messages from an earlier move")
+	errTooLarge  = fmt.Errorf("the queue's delays, expiries and keys take more than %d MiB", maxHandOver>>20)
+	errOvertaken = errors.New("another request is moving or deleting the queue")
 )
 
-// hold is a set of queues whose publishers wait for a relocation. doc.go lists the steps.
+// hold identifies a queue's hold, during which its clients wait.
 type hold struct {
-	queues   []entry.QueueID
-	from, to entry.GroupID
-	epoch    uint64 // the index of the topology's entry that holds the queues
+	queue entry.QueueID
+	home  topology.Home
+	epoch uint64 // the index of the topology's entry that holds the queue
 }
 
-// home returns the Home (the topology's record of a queue's groups) that the queues have while they are held.
-func (h hold) home() topology.Home { return topology.Home{Group: h.from, Next: h.to} }
+func holdOf(q *topology.Queue) hold { return hold{q.ID, q.Home(), q.Epoch} }
 
-// ops returns a submission with one step of this hold for each of its queues.
-func (h hold) ops(appendStep func([]byte, entry.QueueID, uint64) []byte) []byte {
-	return opsFor(h.queues, func(ops []byte, id entry.QueueID) []byte { return appendStep(ops, id, h.epoch) })
+// op returns a submission with one step of this hold.
+func (h hold) op(appendStep func([]byte, entry.QueueID, uint64) []byte) *gateway.Submission {
+	return &gateway.Submission{Ops: appendStep(raftgroup.TakeOps(), h.queue, h.epoch)}
 }
 
-// relocate holds the queues and hands them over to the new group. It returns the queues that have switched groups,
-// and cancels the hold of the others.
-func (r *Relocator) relocate(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (relocated []entry.QueueID, err error) {
-	h, err := r.hold(ctx, ids, from, to)
-	if err == nil && len(h.queues) > 0 {
-		relocated, err = r.handOver(ctx, h)
+// handOver holds the queue, and hands it to its new group. After an error, it returns the epoch in which the queue is
+// no longer held, or 0 if it doesn't know one.
+func (c *copier) handOver(ctx context.Context) (epoch uint64, err error) {
+	defer c.from.Moves.AllowClaims(c.queue.ID)
+	if err := c.prepare(ctx); err != nil {
+		return c.epoch, err
 	}
-	h.queues = without(h.queues, relocated)
-	_ = r.cancelHold(h) // If this call fails, the topology's leader cancels the hold later.
-	// The topology may have recorded the new group although handOver never got that answer. So look up the remaining
-	// queues, and count those that are in the new group as relocated.
-	for _, id := range h.queues {
-		if q := r.Topology.QueueByID(id); q != nil && q.Group == to {
-			relocated = append(relocated, id)
+	ctx, cancel := context.WithTimeout(ctx, holdTime)
+	defer cancel()
+	h := hold{queue: c.queue.ID, home: topology.Home{Group: c.queue.Group, Next: c.queue.Move.To}}
+	if h.epoch, err = c.step(ctx, hold{h.queue, c.queue.Home(), c.epoch}, h.home); err != nil {
+		return c.epoch, err
+	}
+	if err = c.sendRest(ctx, h); err == nil {
+		_, err = c.setMove(ctx, h.queue, h.epoch, topology.Move{To: h.home.Next, HandedOver: true})
+	}
+	if err == nil {
+		return 0, nil
+	}
+	// If the topology has recorded the handover after all, it refuses this. If the call fails, a later one cancels.
+	epoch, _ = c.cancelHold(h)
+	return epoch, err
+}
+
+// prepare does the waiting that can come before the hold, where it delays no client.
+func (c *copier) prepare(ctx context.Context) error {
+	if missing := c.Missing(); len(missing) > 0 {
+		return waitingFor(missing, errAway)
+	}
+	ctx, cancel := context.WithTimeout(ctx, prepareTime)
+	defer cancel()
+	for {
+		remain, err := c.from.Moves.StopClaims(ctx, c.queue.ID)
+		if err != nil {
+			return err
+		}
+		if !remain {
+			break
+		}
+		if err := base.Sleep(ctx, raftgroup.TickInterval); err != nil {
+			return err
 		}
 	}
-	// A partial success returns no error. The caller sees from the list which queues have stayed.
-	if len(relocated) > 0 {
-		return relocated, nil
+	// The slowest replica of the new group must have the contents too. Messages have come meanwhile, so copy again.
+	if err := c.to.AwaitAll(ctx); err != nil {
+		return err
 	}
-	return nil, err
+	return c.pass(ctx)
 }
 
-// hold records the destination in the topology, which makes the publishers wait. The result lists the queues whose
-// hold is confirmed. If the answer is lost, further queues may be held, and the topology's leader releases them later.
-func (r *Relocator) hold(ctx context.Context, ids []entry.QueueID, from, to entry.GroupID) (h hold, err error) {
-	h = hold{from: from, to: to}
-	h.queues, h.epoch, err = r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
-		// Like every step, this op must name the queue's current epoch. That epoch comes from the previous hold, or
-		// is 0.
-		var last uint64
-		if q := r.Topology.QueueByID(id); q != nil {
-			last = q.Epoch
-		}
-		return topology.AppendRelocationStep(ops, id, last, topology.Home{Group: from}, h.home())
-	})
-	return h, err
+// sendRest waits for the requests in flight, freezes the queue, and gives the new group all that it lacks.
+func (c *copier) sendRest(ctx context.Context, h hold) error {
+	if !c.AwaitFlushed(ctx, h.epoch) {
+		return waitingFor(c.Unflushed(h.epoch), errBehind)
+	}
+	if err := submitStep(ctx, c.Gateways.Get(h.home.Group), h.op(queue.AppendFreeze), nil); err != nil {
+		return err
+	}
+	op, err := c.from.Moves.HandOver(ctx, h.queue, h.epoch, c.epoch)
+	switch {
+	case errors.Is(err, queuegroup.ErrOtherEpoch):
+		return errOvertaken
+	case err != nil:
+		return err
+	case len(op) > maxHandOver:
+		return errTooLarge
+	}
+	if err := c.pass(ctx); err != nil {
+		return err
+	}
+	// The old group will drop the queue, so each replica of the new one must have it, whatever the queue's ack quorum.
+	// A survivor whose topology shows the move then has the queue too.
+	return submitStep(ctx, c.to, &gateway.Submission{Ops: op, Quorum: replicate.QuorumAll}, errRefused)
 }
 
-// handOver waits for the publishes in flight, seals the queues, lets the new group adopt them, and records the switch
-// in the topology. It returns the queues that are known to have switched groups.
-func (r *Relocator) handOver(ctx context.Context, h hold) ([]entry.QueueID, error) {
-	if !r.AwaitFlushed(ctx, h.epoch) {
-		return nil, waitingFor(r.Unflushed(h.epoch), errBehind)
-	}
-	former := r.Gateways.Get(h.from)
-	if _, err := former.SubmitAndWait(ctx, h.ops(queue.AppendSeal)); err != nil {
-		return nil, err
-	}
-	// The old group encodes the sealed queues' state as ops for the new group. It lists the queues that it can't
-	// hand over as missing.
-	ops, missing, err := former.Requests.TakeOver(ctx, h.queues, h.epoch)
-	adopted := without(h.queues, missing)
-	if err != nil || len(adopted) == 0 {
-		return nil, cmp.Or(err, errOldGroupRefuses)
-	}
-	o, err := r.Gateways.Get(h.to).SubmitAndWait(ctx, append(raftgroup.TakeOps(), ops...))
-	// These ops have a result only if the new group refuses a queue.
-	if err != nil || len(o.Ops) > 0 {
-		return nil, cmp.Or(err, errNewGroupRefuses)
-	}
-	relocated, _, err := r.step(ctx, adopted, h.epoch, h.home(), topology.Home{Group: h.to, Former: h.from})
-	return relocated, err
-}
-
-// cancelHold lets the publishers of a hold's queues continue in the present group. It skips the queues that have
-// switched groups, or that a later relocation holds.
+// cancelHold lets a held queue's clients continue in the present group, and returns the queue's new epoch. It fails if
+// the queue is handed over, or the hold has ended.
 //
-// The broker that began the relocation may only be slow, and may still try to switch the queues to the new group. That
-// switch must fail once the present group has unsealed the queues, because the state that the new group has adopted is
-// outdated from then on. So the cancellation takes three steps:
+// The broker that began the hold may only be slow, and may still try to hand the queue over. That must fail once the
+// present group has thawed the queue, because the state that the new group has got is outdated from then on. So the
+// cancellation takes three steps:
 //
-//  1. The topology replaces the hold by one with a new epoch, and from then on refuses the slow broker's switch.
-//  2. The present group unseals the queues, and the destination drops the queues that it has adopted.
-//  3. The topology ends the new hold, and the publishers continue.
-func (r *Relocator) cancelHold(h hold) (err error) {
+//  1. The topology replaces the hold by one with a new epoch, and from then on refuses the slow broker's steps.
+//  2. The present group thaws the queue, and the destination drops what it has got.
+//  3. The topology ends the new hold, and the clients continue.
+func (r *Relocator) cancelHold(h hold) (epoch uint64, err error) {
 	ctx, cancel := context.WithTimeout(r.Context, holdTime)
 	defer cancel()
 	// A step from the held Home to the same Home only renews the epoch.
-	h.queues, h.epoch, err = r.step(ctx, h.queues, h.epoch, h.home(), h.home())
-	if err != nil || len(h.queues) == 0 {
-		return err
+	if h.epoch, err = r.step(ctx, h, h.home); err != nil {
+		return 0, err
 	}
-	if _, err := r.Gateways.Get(h.from).SubmitAndWait(ctx, h.ops(queue.AppendUnseal)); err != nil {
-		return err
+	if err := submitStep(ctx, r.Gateways.Get(h.home.Group), h.op(queue.AppendUnseal), nil); err != nil {
+		return 0, err
 	}
-	r.Gateways.Get(h.to).Submit(&gateway.Submission{Ops: h.ops(queue.AppendVacate)}) // If this is lost, registry.Reconciler drops the queues later.
-	_, _, err = r.step(ctx, h.queues, h.epoch, h.home(), topology.Home{Group: h.from})
-	return err
+	r.Gateways.Get(h.home.Next).Submit(h.op(queue.AppendVacate)) // If this is lost, registry.Reconciler does it later.
+	if _, err := r.step(ctx, h, topology.Home{Group: h.home.Group}); err != nil {
+		return 0, err
+	}
+	return h.epoch, nil
 }
 
-// step changes the Home of the queues that still have the given epoch. It returns the changed queues and
-// the entry's index.
-func (r *Relocator) step(ctx context.Context, ids []entry.QueueID, epoch uint64, from, to topology.Home) ([]entry.QueueID, uint64, error) {
-	return r.submitSteps(ctx, ids, func(ops []byte, id entry.QueueID) []byte {
-		return topology.AppendRelocationStep(ops, id, epoch, from, to)
-	})
+// step changes the Home of a queue that still has the given Home and epoch. It returns the entry's index.
+func (r *Relocator) step(ctx context.Context, from hold, to topology.Home) (index uint64, err error) {
+	return r.commit(ctx, topology.AppendRelocationStep(raftgroup.TakeOps(), from.queue, from.epoch, from.home, to))
 }
 
-// submitSteps submits one op for each of the given queues to the topology. It returns the changed queues
-// and the entry's index.
-func (r *Relocator) submitSteps(ctx context.Context, ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) (changed []entry.QueueID, index uint64, err error) {
-	if len(ids) == 0 {
-		return nil, 0, nil
-	}
-	o, err := r.Topology.Commit(ctx, opsFor(ids, appendOp))
-	for i, result := range o.Topology { // If the results are lost, the topology's leader cancels the hold.
-		if result.Code == topology.OK {
-			changed = append(changed, ids[i])
-		}
-	}
-	return changed, o.Index, err
+// setMove changes the Move of a queue that still has the given epoch. It returns the entry's index.
+func (r *Relocator) setMove(ctx context.Context, q entry.QueueID, epoch uint64, m topology.Move) (index uint64, err error) {
+	return r.commit(ctx, topology.AppendSetMove(raftgroup.TakeOps(), q, epoch, m))
 }
 
-// opsFor returns a submission with one op for each queue.
-func opsFor(ids []entry.QueueID, appendOp func([]byte, entry.QueueID) []byte) []byte {
-	ops := raftgroup.TakeOps()
-	for _, id := range ids {
-		ops = appendOp(ops, id)
+// commit commits one op to the topology. An op whose result is lost counts as refused.
+func (r *Relocator) commit(ctx context.Context, op []byte) (index uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+	defer cancel()
+	o, err := r.Topology.Commit(ctx, op)
+	if err != nil || len(o.Topology) == 0 || o.Topology[0].Code != topology.OK {
+		return 0, cmp.Or(err, errOvertaken)
 	}
-	return ops
-}
-
-// without returns the ids that are not in the second list.
-func without(ids, excluded []entry.QueueID) []entry.QueueID {
-	return slices.DeleteFunc(slices.Clone(ids), func(id entry.QueueID) bool { return slices.Contains(excluded, id) })
+	return o.Index, nil
 }

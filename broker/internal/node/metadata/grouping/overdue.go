@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// ReleaseAfter is how long a relocation may hold a queue, that is, make its publishers wait. The topology's leader then
+// ReleaseAfter is how long a relocation may hold a queue, that is, make its clients wait. The topology's leader then
 // cancels the hold.
 const ReleaseAfter = 5 * time.Second
 
@@ -23,7 +23,7 @@ type Loop interface {
 }
 
 // OverdueHolds owns the deadlines of held queues, while this broker leads the topology. If a broker fails in the
-// middle of a relocation, the queue's publishers would otherwise wait for ever.
+// middle of a relocation, the queue's clients would otherwise wait for ever.
 type OverdueHolds struct {
 	base.Runtime
 	loop      Loop
@@ -54,7 +54,7 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 	now, held := o.loop.Now(), make(map[heldQueue]time.Time)
 	var overdue []*topology.Queue
 	for _, q := range relocating {
-		if q.Next == 0 { // The queue has switched groups already, so it is not held.
+		if q.Next == 0 || q.Move.HandedOver { // The queue is not held, or its hold can no longer be cancelled.
 			continue
 		}
 		key := heldQueue{q.ID, q.Epoch}
@@ -77,27 +77,16 @@ func (o *OverdueHolds) Release(relocating []*topology.Queue) {
 	})
 }
 
-// cancelOverdue cancels the holds of the given queues, one hold at a time. If that fails, the hold stays overdue,
-// and a later call of Release tries again.
+// cancelOverdue cancels the holds of the given queues. If that fails, a hold stays overdue, and a later call of Release
+// tries again.
 func (o *OverdueHolds) cancelOverdue(queues []*topology.Queue) {
-	for len(queues) > 0 {
-		// Collect the queues that share the first queue's hold. The others remain for the next pass.
-		h := hold{from: queues[0].Group, to: queues[0].Next, epoch: queues[0].Epoch}
-		var others []*topology.Queue
-		for _, q := range queues {
-			if q.Home() == h.home() && q.Epoch == h.epoch {
-				h.queues = append(h.queues, q.ID)
-			} else {
-				others = append(others, q)
-			}
-		}
-		queues = others
-		if err := o.relocator.cancelHold(h); err != nil {
-			o.Logger.Debug("can't cancel an unfinished move of queues yet", "from", h.from, "to", h.to, "err", err)
+	for _, q := range queues {
+		if _, err := o.relocator.cancelHold(holdOf(q)); err != nil {
+			o.Logger.Debug("can't cancel an unfinished move of a queue yet", "queue", q.Name, "vhost", q.Vhost, "err", err)
 			// Pause, because the loop's very next round may start the retry.
 			_ = base.Sleep(o.Context, raftgroup.TickInterval)
 			continue
 		}
-		o.Logger.Warn("queues stay where they are, since their move was not finished")
+		o.Logger.Warn("a queue stays in its group for now, since its move was not finished", "queue", q.Name, "vhost", q.Vhost)
 	}
 }

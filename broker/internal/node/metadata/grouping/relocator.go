@@ -1,13 +1,15 @@
 package grouping
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -15,19 +17,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// holdTime is the timeout for the part of a relocation during which publishers wait. doc.go lists the steps.
-const holdTime = 2 * time.Second
-
-// ErrNotNow is returned when a queue can't be relocated at the moment.
+// ErrNotNow is returned when a queue can't be relocated at the moment, or its move was given up.
 var ErrNotNow = errors.New("not now")
 
-// A relocation must wait for the publishes that are in flight to the old group. errAway refuses a relocation while a
-// broker is unreachable, because that broker may have such publishes, and can't report their arrival. errBehind ends
-// a relocation if a broker has not reported their arrival in time.
-var (
-	errAway   = fmt.Errorf("%w: queues move only while all brokers are reachable, and none is stalled", ErrNotNow)
-	errBehind = fmt.Errorf("%w: a broker still has publishes in flight", ErrNotNow)
-)
+// ErrUnderWay is returned when the caller stops waiting for a move that goes on.
+var ErrUnderWay = errors.New("the messages are still being copied")
+
+var errOldRelease = errors.New("queues move only once all brokers run this release")
 
 // waitingFor adds the brokers that have caused a refusal to its text.
 func waitingFor(brokers []string, refusal error) error {
@@ -41,83 +37,123 @@ func waitingFor(brokers []string, refusal error) error {
 type RelocatorConfig struct {
 	// Context ends when the broker stops.
 	Context  context.Context
+	Logger   *slog.Logger
 	Topology Topology
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Room says whether a broker is too low on memory or disk space to take a queue. It may be nil.
 	Room *room.Gate
 	// Missing returns the brokers of the cluster that are unreachable or stalled.
 	Missing func() []string
-	// AwaitFlushed waits until the publishes that any broker routed before the topology's entry at index have reached
-	// their groups. It returns false if that takes too long.
+	// AwaitFlushed waits until all brokers have done their parts of the steps up to the topology's entry at index: see
+	// metadata.Flushes. It returns false if that takes too long.
 	AwaitFlushed func(ctx context.Context, index uint64) bool
 	// Unflushed returns the brokers of a cluster for which AwaitFlushed would still wait.
 	Unflushed func(index uint64) []string
 }
 
-// Relocator owns the relocations that this broker begins. It is safe for concurrent use.
-type Relocator struct {
-	RelocatorConfig
-	// relocating is a semaphore that allows one call of RelocateQueues at a time.
-	relocating chan struct{}
-}
+// Relocator owns the requests to move queues. The Mover of the queue's leader then takes the steps. It is safe for
+// concurrent use.
+type Relocator struct{ RelocatorConfig }
 
-// NewRelocator returns a Relocator. It starts no goroutine.
-func NewRelocator(config RelocatorConfig) *Relocator {
-	return &Relocator{RelocatorConfig: config, relocating: make(chan struct{}, 1)}
-}
-
-// RelocateQueues relocates queues to the given group, and returns the ids of the relocated queues. Their
-// messages follow later. One call relocates queues from only one source group. It skips streams, and queues that
-// are in memory, already being relocated, or already at the destination.
-func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) ([]entry.QueueID, error) {
-	select {
-	case r.relocating <- struct{}{}:
-		defer func() { <-r.relocating }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+// RelocateQueues moves queues to the given group, and returns those that have arrived. It skips streams, and queues that
+// are in memory, are moving elsewhere, or are already at the destination. If any queue has arrived, there is no error.
+//
+// Errors: ErrNotNow; ErrUnderWay if ctx ends after the moves have begun.
+func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) (arrived []entry.QueueID, err error) {
+	moving, err := r.begin(ctx, ids, to)
+	if err != nil {
+		return nil, err
 	}
+	var failure string
+	haveEnded := func(s *topology.State) bool {
+		arrived, failure = nil, ""
+		ended := true
+		for _, id := range moving {
+			switch q := s.QueueByID(id); {
+			case q == nil:
+			case q.Group == to:
+				arrived = append(arrived, id)
+			case q.Move.To == to:
+				ended = false
+			default:
+				failure = cmp.Or(q.Move.Failure, errOvertaken.Error())
+			}
+		}
+		return ended
+	}
+	err = r.Topology.Await(ctx, haveEnded)
+	switch {
+	case len(arrived) > 0:
+		return arrived, nil
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", ErrUnderWay, err)
+	case failure != "":
+		return nil, fmt.Errorf("%w: %s", ErrNotNow, failure)
+	}
+	return nil, nil
+}
+
+// begin records the destination of the suitable queues. It returns them, with those that have that destination already.
+func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.GroupID) (moving []entry.QueueID, err error) {
+	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+	defer cancel()
 	if err := r.Topology.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	if missing := r.Missing(); len(missing) > 0 {
-		return nil, waitingFor(missing, errAway)
-	}
-	// The first suitable queue decides the source group.
-	from := entry.GroupID(0)
-	var selected []entry.QueueID
-	r.Topology.View(func(s *topology.State) {
-		for _, id := range ids {
-			q := s.QueueByID(id)
-			if q == nil || q.Group == to {
-				continue
+	ops := raftgroup.TakeOps()
+	for _, id := range ids {
+		q := r.Topology.QueueByID(id)
+		switch {
+		case q != nil && q.Move.To == to:
+			moving = append(moving, id)
+		case q == nil || q.Group == to || q.InMemory() || q.IsStream() || q.IsMoving():
+		default:
+			if err := r.mayBegin(q, to); err != nil {
+				return nil, fmt.Errorf("%w: %w", ErrNotNow, err)
 			}
-			isInMemory := q.Group >= entry.Volatile
-			if isInMemory || q.IsStream() || !q.Home().IsSettled() {
-				continue
-			}
-			if from == 0 || q.Group == from {
-				from, selected = q.Group, append(selected, id)
-			}
+			moving, ops = append(moving, id), topology.AppendSetMove(ops, id, q.Epoch, topology.Move{To: to})
 		}
-	})
-	if len(selected) == 0 {
-		return nil, nil
 	}
-	// A relocation copies messages to the new group, which must not burden a broker that is low on memory or disk
-	// space. Room answers that question only for a single message. So ask it about a made-up message that goes from the
-	// old group to the new one.
-	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
-	if lacks := r.Room.Obstacle(&copied); lacks != figures.LacksNothing {
-		return nil, fmt.Errorf("%w: a broker of group %d is low on %s", ErrNotNow, to, lacks)
+	if len(ops) > 0 {
+		_, err = r.Topology.Commit(ctx, ops)
 	}
-	ctx, cancel := context.WithTimeout(ctx, holdTime)
-	defer cancel()
-	return r.relocate(ctx, selected, from, to)
+	return moving, err
 }
 
-// FinishRelocation records that a queue's former group holds none of the queue's messages, and will
-// get no more of them.
+func (r *Relocator) mayBegin(q *topology.Queue, to entry.GroupID) error {
+	var level uint64
+	r.Topology.View(func(s *topology.State) { level = s.FormatLevel() })
+	if missing := r.Missing(); len(missing) > 0 {
+		return waitingFor(missing, errAway)
+	}
+	if level < topology.MoveLevel {
+		return errOldRelease
+	}
+	return r.checkRoom(q.Group, to)
+}
+
+// checkRoom fails if copying from one group to another would burden a broker that is low on memory or disk space. Room
+// answers that question only for a single message, so checkRoom asks it about a made-up one.
+func (r *Relocator) checkRoom(from, to entry.GroupID) error {
+	copied := room.Message{From: room.Source{Group: from}, To: []*topology.Queue{{Group: to}}}
+	if lacks := r.Room.Obstacle(&copied); lacks != figures.LacksNothing {
+		return fmt.Errorf("a broker of group %d is low on %s", to, lacks)
+	}
+	return nil
+}
+
+// KeepQueue ends the move of a queue whose messages are still being copied. It fails if the move has gone on meanwhile.
+func (r *Relocator) KeepQueue(ctx context.Context, q *topology.Queue) error {
+	_, err := r.setMove(ctx, q.ID, q.Epoch, topology.Move{Failure: "another request has cancelled the move"})
+	if errors.Is(err, errOvertaken) {
+		return fmt.Errorf("%w: %w", ErrNotNow, err)
+	}
+	return err
+}
+
+// FinishRelocation ends a relocation from below topology.MoveLevel. It records that the queue's former group holds none
+// of the queue's messages, and will get no more of them.
 func (r *Relocator) FinishRelocation(ctx context.Context, q *topology.Queue) error {
-	_, _, err := r.step(ctx, []entry.QueueID{q.ID}, q.Epoch, q.Home(), topology.Home{Group: q.Group})
+	_, err := r.step(ctx, holdOf(q), topology.Home{Group: q.Group})
 	return err
 }

@@ -21,17 +21,20 @@ const (
 	// spreadPause is the delay after a failed attempt.
 	spreadInterval = time.Second
 	spreadPause    = 10 * time.Second
-	// maxSpread limits how many queues are relocated together, because their publishers must wait meanwhile.
+	// maxSpread limits how many queues move together, because each takes room in two groups meanwhile.
 	maxSpread = 32
 )
 
-// Spreader owns the choice of the queues that change groups to make the groups even. Set all its fields.
+// Spreader owns the choice of the queues that change groups to make the groups even. Set all its exported fields.
 type Spreader struct {
 	base.Runtime
 	Topology  Topology
 	Gateways  *base.Table[entry.GroupID, *gateway.Client]
 	Layout    *placement.Layout
 	Relocator *Relocator
+
+	// failed has the queues whose moves were given up. Other queues come first, so that these don't hold the rest up.
+	failed map[entry.QueueID]bool
 }
 
 // Spread runs until the broker stops. It evens out the groups' queue counts while this broker leads the topology
@@ -58,18 +61,29 @@ func (sp *Spreader) SpreadSome() bool {
 	var queues []entry.QueueID
 	var to entry.GroupID
 	// members.Groups includes the topology, which has no queues.
-	sp.Topology.View(func(s *topology.State) { queues, to = toSpread(s, len(members.Groups)-1) })
-	// The relocation itself may take holdTime. Allow as much again for what precedes it: RelocateQueues first waits for
-	// other relocations, and catches up with the topology.
-	ctx, cancel := context.WithTimeout(sp.Context, 2*holdTime)
-	defer cancel()
+	isBusy := false
+	sp.Topology.View(func(s *topology.State) {
+		isBusy = slices.ContainsFunc(s.Registry().Relocating(), func(q *topology.Queue) bool { return q.Move.To != 0 })
+		queues, to = toSpread(s, len(members.Groups)-1, sp.failed)
+	})
+	if isBusy { // The groups' counts are about to change.
+		return true
+	}
 	if to == 0 { // The groups are as even as they can get.
+		sp.failed = nil
+		ctx, cancel := context.WithTimeout(sp.Context, gateway.CallTimeout)
+		defer cancel()
 		return sp.endSpreading(ctx, members) == nil
 	}
 	if len(queues) == 0 { // The candidates' earlier relocations must end first.
 		return true
 	}
-	relocated, err := sp.Relocator.RelocateQueues(ctx, queues, to)
+	relocated, err := sp.Relocator.RelocateQueues(sp.Context, queues, to)
+	for _, id := range queues {
+		if !slices.Contains(relocated, id) {
+			base.Put(&sp.failed, id, true)
+		}
+	}
 	if errors.Is(err, errAway) { // A broker is unreachable. Log nothing: the command "status" shows that.
 		return false
 	}
@@ -77,7 +91,7 @@ func (sp *Spreader) SpreadSome() bool {
 		sp.Logger.Info("can't move queues to another group yet", "group", to, "err", err)
 		return false
 	}
-	sp.Logger.Info("moving queues to even out the groups", "queues", len(relocated), "to", to)
+	sp.Logger.Info("moved queues to even out the groups", "queues", len(relocated), "to", to)
 	return true
 }
 
@@ -119,8 +133,8 @@ func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 
 // toSpread chooses queues of the group with the largest surplus, and returns them with the group that lacks the
 // most. The destination is 0 if no move would make the groups more even. The list is empty while all candidates
-// are still being relocated.
-func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.GroupID) {
+// are still being relocated. It has the queues of the set "last" only if the others are too few.
+func toSpread(s *topology.State, groups int, last map[entry.QueueID]bool) (queues []entry.QueueID, to entry.GroupID) {
 	movable := movableQueues(s.Registry().All(), groups)
 	surplus := surpluses(queueCounts(s, groups), movable)
 	most, least := slices.Max(surplus), slices.Min(surplus)
@@ -129,9 +143,11 @@ func toSpread(s *topology.State, groups int) (queues []entry.QueueID, to entry.G
 	}
 	shortfall := -least
 	batchSize := min(most, shortfall, maxSpread)
-	for _, q := range movable[slices.Index(surplus, most)] {
-		if q.Home().IsSettled() && len(queues) < batchSize {
-			queues = append(queues, q.ID)
+	for _, takesLast := range [...]bool{false, true} {
+		for _, q := range movable[slices.Index(surplus, most)] {
+			if last[q.ID] == takesLast && !q.IsMoving() && len(queues) < batchSize {
+				queues = append(queues, q.ID)
+			}
 		}
 	}
 	return queues, entry.GroupID(slices.Index(surplus, least) + 1)
@@ -182,12 +198,7 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 
 // staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated. A
 // "client-local" queue has asked for a leader on the broker that declared it, and another group may have another
-// leader. A queue that is ordered by key (GroupHeader names the header with that key) would deliver nothing during a
-// relocation, until its slowest consumer has acked. A queue that deduplicates only against the messages that it holds
-// can move only while it is empty.
+// leader.
 func staysInItsGroup(q *topology.Queue) bool {
-	if q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local" || q.GroupHeader() != "" {
-		return true
-	}
-	return queueargs.DeduplicatesWithoutWindow(q)
+	return q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local"
 }

@@ -43,7 +43,7 @@ func (d *Deleter) DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 }
 
 // deleteQueue deletes q in its group, unregisters it, and returns the number of deleted messages. It begins again if a
-// relocation or a repair by the Reconciler has come between these two steps.
+// repair by the Reconciler has come between these two steps.
 func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (ready uint64, err error) {
 	for {
 		q = current(d.topology, q)
@@ -51,25 +51,11 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 		if d.gateways.Get(q.Group) == nil {
 			return 0, nil
 		}
-		if d.isHeld(q) { // Wait: the queue may be about to get messages in another group.
-			if err := d.topology.AwaitUnheld(ctx, q.ID); err != nil {
-				return 0, err
-			}
-			continue
-		}
 		fence := repairFence(d.topology) // It keeps unregister from removing a queue that a repair has recreated.
 		n, err := d.deleteFrom(ctx, q, ifUnused, ifEmpty)
 		ready += n // Add to the messages that earlier attempts have deleted. n is 0 after an error.
-		_, isRefusal := errors.AsType[*amqp.Error](err)
-		if isRefusal && current(d.topology, q).Epoch != q.Epoch {
-			continue // A relocation has begun since, and a sealed queue fails every if-unused or if-empty check.
-		}
 		if err != nil {
 			return 0, err
-		}
-		// A relocation has come between, so another group may have the queue too. Delete it there as well.
-		if current(d.topology, q).Group != q.Group || d.isHeld(q) {
-			continue
 		}
 		if err := d.removals.unregister(ctx, q, fence); err != nil {
 			return ready, err
@@ -84,25 +70,11 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 	}
 }
 
-// isHeld reports whether q's publishers are waiting for q to change groups.
-func (d *Deleter) isHeld(q *topology.Queue) bool {
-	now := d.topology.QueueByID(q.ID)
-	return now != nil && now.Next != 0
-}
-
-// deleteFrom deletes a queue from its group. During a relocation, it first checks the conditions in the former
-// group. A consumer or a message leaves the former group only after it has reached the new one, so this order
-// misses neither.
+// deleteFrom deletes a queue from its group.
 func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
-	// OfClients leaves out the internal consumer that carries the messages to the new group.
-	left, err := d.contents.formerCountsAs(ctx, q, gateway.OfClients)
-	switch {
-	case err != nil:
-		return 0, err
-	case ifUnused && left.Consumers > 0:
-		return 0, topology.QueueInUse(q.Vhost, q.Name)
-	case ifEmpty && left.Ready+left.Unacked+left.Delayed > 0: // Unacked messages may be in transit to the new group.
-		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
+	// An older release has left messages and consumers in two groups, and neither can check a condition alone.
+	if q.Former != 0 && (ifUnused || ifEmpty) {
+		return 0, amqp.PreconditionFailed("queue '%s' in vhost '%s' is still moving to another group", q.Name, q.Vhost)
 	}
 	ready, err := d.gateways.Get(q.Group).Requests.Delete(ctx, q.ID, ifUnused, ifEmpty)
 	switch {
@@ -115,7 +87,5 @@ func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, i
 	case err != nil:
 		return 0, err
 	}
-	// The messages that are left in the former group count too: the Discarder drops them once q is unregistered. A
-	// message that was carried to the new group between the two requests above is counted twice.
-	return ready + left.Ready + left.Delayed, nil
+	return ready, nil
 }

@@ -16,7 +16,7 @@ func (d *Deleter) DeleteOwnQueue(ctx context.Context, q *topology.Queue, stored 
 	if now == nil {
 		return nil
 	}
-	if now.Group != q.Group || !now.Home().IsSettled() {
+	if now.Group != q.Group || now.IsMoving() {
 		return topology.QueueInUse(q.Vhost, q.Name)
 	}
 	_, err := d.gateways.Get(q.Group).SubmitAndWait(ctx, queue.AppendDeleteOwn(raftgroup.TakeOps(), q.ID, stored))

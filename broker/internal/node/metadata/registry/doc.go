@@ -21,9 +21,8 @@
 // deletes the queue from the groups that the broker leads: see Discarder. A group passes the queue's pending dead
 // letters to their targets before it deletes the queue, unless the vhost is gone.
 //
-// During a relocation, a queue's record names a second group besides Group. At first Next is the destination, and
-// the queue is held: its publishers wait. After the switch, Former is the old group, which still passes on its
-// messages. Both fields are 0 otherwise. The record's Epoch changes with each new hold. See package grouping.
+// While a queue is held, its record names the destination in Next, and that group may have the queue too. Former is
+// set only by an older release. Both fields are 0 otherwise. See package grouping.
 //
 // # How does a policy change a queue?
 //

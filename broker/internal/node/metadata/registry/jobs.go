@@ -24,7 +24,6 @@ type Topology interface {
 	Queue(vhost, name string) *topology.Queue
 	QueueByID(entry.QueueID) *topology.Queue
 	Holds(topology.Fence) bool
-	AwaitUnheld(context.Context, entry.QueueID) error
 
 	Change(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	Record(ctx context.Context, ops []byte) error

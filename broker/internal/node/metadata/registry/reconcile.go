@@ -33,7 +33,7 @@ type Reconciler struct {
 //	in the group   the registry says   likely cause              action
 //	yes            this group                                    update outdated settings; see appendUnsealIfReleased
 //	yes            comes or leaves     a running relocation      none
-//	yes            another group       a relocation's remnant    remove the queue, if it is empty
+//	yes            another group       a relocation's remnant    remove the queue, if that loses no message
 //	yes            nothing             an unfinished declare     remove the queue
 //	no             this group          an unconfirmed deletion   recreate the queue, empty
 //
@@ -45,7 +45,11 @@ type Reconciler struct {
 // A nil set allows all removals at once. A standalone broker passes it at its start. If the registry can't be brought
 // up to date, Reconcile returns the given set unchanged.
 func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removable map[entry.QueueID]bool) (left map[entry.QueueID]bool, err error) {
-	infos, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info { return g.State().Infos() })
+	var copies map[entry.QueueID]uint64
+	infos, err := raftgroup.AskReadOnly(r.Context, g.Loop(), func() []queue.Info {
+		copies = g.State().Copies()
+		return g.State().Infos()
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -57,7 +61,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 	}
 	present, missing := r.compare(g.ID(), infos)
 	g.Policies.Apply(r.withOutdatedSettings(g.ID(), present))
-	ops := raftgroup.TakeOps()
+	ops := r.appendDropCopies(raftgroup.TakeOps(), g.ID(), copies)
 	var unregistered []entry.QueueID
 	left = make(map[entry.QueueID]bool)
 	for _, q := range present {
@@ -69,7 +73,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 		case !isRemovable:
 			left[q.info.ID] = true
 		case q.record != nil:
-			ops = r.appendRemoveRemnant(ops, q.record, q.info, g.ID())
+			ops = r.appendRemoveRemnant(ctx, ops, q.record, q.info, g.ID())
 		default:
 			unregistered = append(unregistered, q.info.ID)
 		}
@@ -147,15 +151,38 @@ func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue) []byte {
 }
 
 // appendRemoveRemnant appends the op that removes a remnant: the part of a queue that a relocation has left in
-// group g, although the queue lives in another group. If that remnant still has messages, it only logs a warning.
-func (r *Reconciler) appendRemoveRemnant(ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
-	if n := remnant.Messages + remnant.Delayed; n > 0 {
+// group g, although the queue lives in another group. If that would lose messages, it only logs a warning.
+func (r *Reconciler) appendRemoveRemnant(ctx context.Context, ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
+	if n := remnant.Messages + remnant.Delayed; n > 0 && !r.isSuperseded(ctx, q, remnant) {
 		r.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
 		return ops
 	}
 	r.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
 	// The group ignores the op if the remnant has got a message or a higher epoch meanwhile.
 	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
+}
+
+// isSuperseded reports whether a remnant is a frozen queue whose messages the queue's present group has.
+func (r *Reconciler) isSuperseded(ctx context.Context, q *topology.Queue, remnant *queue.Info) bool {
+	switch home := r.gateways.Get(q.Group); {
+	case !remnant.Frozen || home == nil:
+		return false
+	case remnant.Arriving: // It has never been served. A later epoch shows that its move was cancelled.
+		return q.Epoch > remnant.Epoch
+	default: // After a recovery, the present group may lack the queue that the topology expects there.
+		counts, err := home.Here.Count(ctx, q.ID)
+		return err == nil && counts.Number >= remnant.Epoch
+	}
+}
+
+// appendDropCopies appends the ops that free the contents which were copied to group g for moves that have ended.
+func (r *Reconciler) appendDropCopies(ops []byte, g entry.GroupID, copies map[entry.QueueID]uint64) []byte {
+	for id, epoch := range base.InKeyOrder(copies) {
+		if q := r.topology.QueueByID(id); q == nil || q.Move.To != g {
+			ops = queue.AppendVacate(ops, id, epoch)
+		}
+	}
+	return ops
 }
 
 // appendUnsealIfReleased unseals a queue that its group has sealed for a relocation, if the topology knows of no

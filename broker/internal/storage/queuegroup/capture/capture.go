@@ -16,6 +16,7 @@ package capture
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -76,6 +77,7 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 	}
 	c.latecomers.Keep = func(id entry.QueueID, of *queue.Settings) bool { return part.Has(id) && (keep == nil || keep(of)) }
 	var now int64
+	var frozen []entry.QueueID
 	state, err := raftgroup.Ask(ctx, s.replica.Loop, func() *queue.Snapshot {
 		// If ctx has ended, the caller has given up, so begin no hold.
 		if ctx.Err() != nil || !c.hold.begin(c) {
@@ -83,6 +85,7 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 		}
 		s.followers = append(s.followers, c)
 		now = s.replica.Time()
+		frozen = slices.DeleteFunc(s.replica.State.Queues(), func(q entry.QueueID) bool { return !s.replica.State.IsFrozen(q) })
 		return s.replica.State.Snapshot()
 	})
 	if err != nil {
@@ -92,7 +95,8 @@ func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*que
 	if state == nil {
 		return nil, ErrCapturing
 	}
-	state.KeepQueues(part.Has)
+	// A frozen queue is in another group too. If it is moving now, the backup begins again.
+	state.KeepQueues(func(q entry.QueueID) bool { return part.Has(q) && !slices.Contains(frozen, q) })
 	c.Backlog = state.Backlog(now, keep)
 	return c, nil
 }

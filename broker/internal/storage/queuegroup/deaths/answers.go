@@ -25,7 +25,7 @@ func (d *Tracker) answerLater(q entry.QueueID, give func()) {
 	}
 	l := d.queues[q]
 	l.answers = append(l.answers, answer{jobs[len(jobs)-1], give})
-	d.reconsider(q)
+	d.Reconsider(q)
 }
 
 // answerFor gives the answers that have waited for a job.

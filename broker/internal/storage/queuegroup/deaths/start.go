@@ -28,6 +28,10 @@ func (d *Tracker) StartJobs() {
 	batch := startingJobs{ops: raftgroup.TakeOps()}
 	var earlyAnswers []answer
 	for _, l := range due {
+		// The other group of a frozen queue would not learn of a new death, and would deliver the message.
+		if d.replica.State.IsFrozen(l.queue) && d.unregistered[l.queue] == nil {
+			continue
+		}
 		lacks := d.Room.Lacks(d.sourceOf(l.queue))
 		if l.mustHoldBack(lacks) {
 			batch.ops = l.holdBack(batch.ops)

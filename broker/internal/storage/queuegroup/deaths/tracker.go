@@ -134,8 +134,8 @@ func (d *Tracker) deadLetter(q entry.QueueID, why queue.Cause, channel queue.Cha
 	return j
 }
 
-// reconsider makes StartJobs look at a queue's jobs in this round, if it has any.
-func (d *Tracker) reconsider(q entry.QueueID) {
+// Reconsider makes StartJobs look at a queue's jobs in this round, if it has any.
+func (d *Tracker) Reconsider(q entry.QueueID) {
 	if len(d.jobsOf(q)) > 0 {
 		d.due = append(d.due, d.queues[q])
 	}
@@ -146,7 +146,12 @@ func (d *Tracker) reconsider(q entry.QueueID) {
 func (d *Tracker) Lead() {
 	d.queues = make(map[entry.QueueID]*deadLetterJobs)
 	d.unregistered = make(map[entry.QueueID]*topology.Queue)
-	for _, run := range d.replica.Dispatcher.InheritDead() {
+	d.Inherit(d.replica.Dispatcher.InheritDead())
+}
+
+// Inherit creates the jobs for deaths that an earlier leader has logged, in this group or in a queue's former one.
+func (d *Tracker) Inherit(runs []queue.DeadRun) {
+	for _, run := range runs {
 		j := d.deadLetter(run.Queue, run.Cause, noChannel, run.Ranges)
 		// These deaths have their numbers, so they are not logged again. New deaths get higher numbers.
 		j.last = run.Last
@@ -217,6 +222,20 @@ func (d *Tracker) CancelJobs() {
 	d.queues, d.due, d.unregistered = nil, nil, nil
 }
 
+// Abandon cancels the jobs of a queue that another group has now. That group has the logged deaths, and the gateways
+// have repeated their rejections there.
+func (d *Tracker) Abandon(q entry.QueueID) {
+	l := d.queues[q]
+	if l == nil {
+		return
+	}
+	for _, j := range l.jobs {
+		j.Cancel()
+	}
+	delete(d.queues, q)
+	d.due = slices.DeleteFunc(d.due, func(other *deadLetterJobs) bool { return other == l })
+}
+
 // HasJobs reports whether a queue has unfinished jobs.
 func (d *Tracker) HasJobs(q entry.QueueID) bool { return len(d.jobsOf(q)) > 0 }
 
@@ -236,7 +255,7 @@ func (d *Tracker) AfterJobs(q entry.QueueID, f func()) {
 		j.after = append(j.after, f)
 		// Make StartJobs look at the queue again. If the queue has too many kept messages, its waiting jobs may never
 		// start, and StartJobs then lets f wait only for the started ones: see attachAfter.
-		d.reconsider(q)
+		d.Reconsider(q)
 		return
 	}
 	f()
@@ -263,7 +282,10 @@ func (d *Tracker) AwaitDeadLetters(ctx context.Context) {
 }
 
 // KeepRecord stores the last record of a queue that the topology has unregistered. REQUIRES: this broker leads.
-func (d *Tracker) KeepRecord(record *topology.Queue) { d.unregistered[record.ID] = record }
+func (d *Tracker) KeepRecord(record *topology.Queue) {
+	d.unregistered[record.ID] = record
+	d.Reconsider(record.ID) // The jobs of a frozen queue have waited.
+}
 
 // KeptRecord returns the record that KeepRecord has stored, or nil. Neither method concerns kept messages.
 func (d *Tracker) KeptRecord(q entry.QueueID) *topology.Queue { return d.unregistered[q] }

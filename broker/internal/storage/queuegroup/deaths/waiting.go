@@ -182,6 +182,6 @@ func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 func (d *Tracker) OnWait(q entry.QueueID) {
 	d.replica.Loop.Call(func() {
 		d.recorder.Changes.Note(q) // Lacks has a new result, so the brokers must sample the queue's statistics again.
-		d.reconsider(q)
+		d.Reconsider(q)
 	})
 }

@@ -1,0 +1,24 @@
+package messaging
+
+import "github.com/mirrormq/mirrormq/internal/model/entry"
+
+// storedContent reads a delivery's content from its group's log.
+func (w *writer) storedContent(d *delivery) (entry.Content, error) {
+	if d.to.identities != nil {
+		return w.identifiedContent(d)
+	}
+	return w.bodies.Content(d.group, d.ref)
+}
+
+// locate points a delivery at another place of its body, and reports whether there is one. A delivery may wait for a
+// slow client until its queue has moved, and the old group has dropped the body.
+func (w *writer) locate(d *delivery) (found bool) {
+	var group entry.GroupID
+	var ref entry.Ref
+	w.slot.ReleaseDuring(func() { group, ref, found = d.to.channelQueue.buffer.group.Locate(w.context, d.to.queue.ID, d.message) })
+	if !found || (group == d.group && ref == d.ref) {
+		return false
+	}
+	d.group, d.ref = group, ref
+	return true
+}

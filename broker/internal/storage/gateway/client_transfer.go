@@ -1,0 +1,196 @@
+package gateway
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// This file passes the state of a moving queue from one Client to another: see Moves.
+
+// AwaitRequests waits until the group has answered the requests from before a queue's hold, and every
+// replica has stored the earlier submissions. It doesn't wait for the calls that can last long: see call.mayLast.
+func (c *Client) AwaitRequests(ctx context.Context, held entry.QueueID) error {
+	isAwaited := func(w *call) bool { return !w.mayLast() && w.queue == held }
+	for {
+		c.mu.Lock()
+		hasCalls := slices.ContainsFunc(slices.Collect(maps.Values(c.mu.calls.all)), isAwaited)
+		c.mu.Unlock()
+		// This result follows the earlier answers, so their callbacks have ended too.
+		if err := c.AwaitAll(ctx); err != nil || !hasCalls {
+			return err
+		}
+	}
+}
+
+// movedPause is how long a Client waits before it repeats a call that has got ErrMoved.
+const movedPause = 20 * time.Millisecond
+
+// repeatSoon keeps a call that a group has answered with ErrMoved, and sends it again after a pause. By then the move
+// may be cancelled, or passOn has taken the call to the new group. The call may be nil. REQUIRES: mu held.
+func (c *Client) repeatSoon(w *call) {
+	if w == nil {
+		return
+	}
+	number, greeting := w.message.Call, c.mu.greetings
+	c.AfterFunc(movedPause, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.mu.calls.all[number] == w && c.mu.greetings == greeting { // A resuming session has repeated it already.
+			again := w.message
+			c.toLeader(&again)
+		}
+	})
+}
+
+// passOn gives another Client a queue's consumers, unacked messages and pending calls. That Client reports them to its
+// leader. The Client c drops the deliveries that it gets for those consumers from now on, as after a broken lane.
+// The last argument is the epoch of Config.Pause in which the queue's hold began.
+//
+// Only the goroutine that calls Moves.Transfer locks two Clients, so their order doesn't matter.
+func (c *Client) passOn(q entry.QueueID, to *Client, heldIn uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	if c.mu.err != nil || to.mu.err != nil {
+		return
+	}
+	consumers, channels := c.takeQueue(q, to)
+	for id, f := range base.InKeyOrder(consumers.all) {
+		to.mu.consumers.put(id, f)
+	}
+	for id, part := range channels {
+		to.mu.channels.open(id).add(q, part)
+	}
+	report := newChannelReport(channels, to.toLeader)
+	report.sendConsumers(consumers, nil)
+	report.sendChannels()
+	for _, w := range c.mu.calls.takeOf(q) {
+		to.callLocked(w)
+	}
+	// After a pause of this process, the new group may have given up on the report, and delivered the messages again.
+	// Only a resuming session learns which of them its channels still own.
+	if len(channels) > 0 && c.Pause.Epoch() != heldIn {
+		to.mu.ownerships.epoch = min(to.mu.ownerships.epoch, heldIn)
+		if to.mu.state != disconnected {
+			to.resume()
+		}
+	}
+}
+
+// takeQueue removes a queue's consumers and unacked messages. It returns the consumers, and the queue's part of each
+// channel. The channels stay, with a note of the other Client. REQUIRES: mu held.
+func (c *Client) takeQueue(q entry.QueueID, to *Client) (*consumerTable, channelTable) {
+	consumers, channels := new(consumerTable), make(channelTable)
+	takePart := func(id queue.ChannelID) *channel {
+		ch := c.mu.channels.open(id)
+		if channels[id] == nil {
+			channels[id] = ch.take(q)
+			ch.noteOther(to)
+		}
+		return ch
+	}
+	for id, f := range base.InKeyOrder(c.mu.consumers.all) {
+		if f.Queue == q && f.Priority != RelocationPriority {
+			c.noteMovedConsumer(takePart(f.Channel), id, q)
+			consumers.put(id, f)
+			c.mu.consumers.remove(id)
+		}
+	}
+	for id, ch := range c.mu.channels {
+		if s := ch.unacked[q]; s != nil && !s.Empty() {
+			takePart(id)
+		}
+	}
+	// A channel that was closed has stayed only for its rejections.
+	for id := range base.InKeyOrder(channels) {
+		if c.mu.channels.forgetClosed(id) {
+			c.toLeader(NewClose(id))
+		}
+	}
+	return consumers, channels
+}
+
+// noteMovedConsumer lets the requests that name only a consumer find its queue. REQUIRES: mu held.
+func (c *Client) noteMovedConsumer(ch *channel, id queue.ConsumerID, q entry.QueueID) {
+	base.Put(&c.mu.movedConsumers, id, q)
+	ch.movedConsumers = append(ch.movedConsumers, id)
+}
+
+// queueOf returns a consumer's queue, or 0 if the consumer is unknown. It is also 0 for the carrier of an older kind of
+// relocation, which consumes in the group that its queue has left. REQUIRES: mu held.
+func (c *Client) queueOf(id queue.ConsumerID) entry.QueueID {
+	f := c.mu.consumers.all[id]
+	switch {
+	case f == nil:
+		return c.mu.movedConsumers[id]
+	case f.Priority == RelocationPriority:
+		return 0
+	}
+	return f.Queue
+}
+
+// followForChannel is move.follow for a request that gives a channel messages: a Get, or the Attach of the given
+// consumer. The channel's end at this Client must then reach the other Client too. If the channel ends while the
+// request waits, the callback "closed" runs instead of the request.
+//
+// REQUIRES: mu held. The method unlocks it.
+func (c *Client) followForChannel(mv *move, id queue.ChannelID, consumer queue.ConsumerID, repeat request, closed func()) {
+	ch := c.mu.channels.open(id)
+	if !slices.Contains(ch.followed, mv.queue) {
+		ch.followed = append(ch.followed, mv.queue)
+	}
+	if consumer != 0 {
+		c.noteMovedConsumer(ch, consumer, mv.queue)
+	}
+	c.mu.Unlock()
+	mv.follow(func(to *Client, released *move) {
+		c.mu.Lock()
+		isOpen, prefetch := c.mu.channels[id] == ch && !ch.closed, ch.prefetch
+		if to != c {
+			ch.noteOther(to)
+		}
+		c.mu.Unlock()
+		if !isOpen {
+			closed()
+			return
+		}
+		if prefetch > 0 {
+			to.Limit(id, prefetch)
+		}
+		repeat(to, released)
+	})
+}
+
+// heldMoveOf returns the move of a held queue from which a channel has consumers, unacked messages or waiting
+// requests, or nil.
+// REQUIRES: mu held.
+func (c *Client) heldMoveOf(id queue.ChannelID, released *move) *move {
+	if !c.Moves.anyMoved() {
+		return nil
+	}
+	var queues []entry.QueueID
+	for _, consumer := range c.mu.consumers.keysOf(id) {
+		queues = append(queues, c.queueOf(consumer))
+	}
+	if ch := c.mu.channels[id]; ch != nil {
+		queues = append(queues, ch.followed...)
+		for q, unacked := range base.InKeyOrder(ch.unacked) {
+			if !unacked.Empty() {
+				queues = append(queues, q)
+			}
+		}
+	}
+	for _, q := range queues {
+		if mv := c.detour(q, released); mv != nil && mv.isHeld() {
+			return mv
+		}
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package queuegroup
+
+import (
+	"context"
+	"errors"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// ErrOtherEpoch is returned if the group lacks a moving queue, or has it from another move.
+var ErrOtherEpoch = errors.New("the group doesn't have the queue in this move's epoch")
+
+// Moves owns the leader's part in moving a queue to or from this group: see package grouping. Any goroutine may call
+// its exported methods. They fail as those of Operator do, or with queue.ErrNoQueue.
+type Moves struct {
+	replica  *replica.Replica
+	deaths   *deaths.Tracker
+	absence  *absence
+	operator *Operator
+}
+
+// read runs f on the loop, with the leader's view of a queue.
+func (ms *Moves) read(ctx context.Context, q entry.QueueID, f func(queue.Moving)) error {
+	return ms.operator.read(ctx, func() error {
+		moving, there := queue.MovingOf(ms.replica.Dispatcher, q)
+		if !there {
+			return queue.ErrNoQueue
+		}
+		f(moving)
+		return nil
+	})
+}
+
+// IDs returns queue.Moving.IDs.
+func (ms *Moves) IDs(ctx context.Context, q entry.QueueID) (ids []entry.Range, err error) {
+	err = ms.read(ctx, q, func(moving queue.Moving) { ids = moving.IDs() })
+	return ids, err
+}
+
+// Messages returns queue.Moving.Messages.
+func (ms *Moves) Messages(ctx context.Context, q entry.QueueID, in entry.Range, limit int) (list []queue.Message, err error) {
+	err = ms.read(ctx, q, func(moving queue.Moving) { list = moving.Messages(in, limit) })
+	return list, err
+}
+
+// StopClaims makes Operator.Claim fail for a queue, until AllowClaims. It reports whether earlier claims remain.
+//
+// Only this leader knows of a claim. The new group would deliver the claimed messages, while their claimant stores them
+// in another queue.
+func (ms *Moves) StopClaims(ctx context.Context, q entry.QueueID) (remain bool, err error) {
+	err = ms.read(ctx, q, func(moving queue.Moving) {
+		base.Put(&ms.operator.leaving, q, true)
+		remain = moving.HasClaims()
+	})
+	return remain, err
+}
+
+// AllowClaims undoes StopClaims.
+func (ms *Moves) AllowClaims(q entry.QueueID) {
+	ms.replica.Loop.Call(func() { delete(ms.operator.leaving, q) })
+}
+
+// inEpoch runs f on the loop, once the earlier submissions are applied, if the queue has the epoch of a hold.
+func (ms *Moves) inEpoch(ctx context.Context, q entry.QueueID, epoch uint64, f func(queue.Moving, *queue.Info) error) error {
+	return ms.operator.change(ctx, func() error {
+		info, there := ms.replica.State.Queue(q)
+		if !there || info.Epoch != epoch {
+			return ErrOtherEpoch
+		}
+		moving, _ := queue.MovingOf(ms.replica.Dispatcher, q)
+		return f(moving, &info)
+	})
+}
+
+// HandOver returns the op that creates a queue in its new group: see queue.Moving.AppendHandOver.
+//
+// REQUIRES: the op Freeze with the given epoch is applied. The leader may have proposed further ops before it knew of
+// that, such as a message's death. The result includes them, and the leader proposes no later ones that clients see.
+func (ms *Moves) HandOver(ctx context.Context, q entry.QueueID, epoch, copying uint64) (op []byte, err error) {
+	err = ms.inEpoch(ctx, q, epoch, func(moving queue.Moving, info *queue.Info) error {
+		if !info.Frozen {
+			return ErrOtherEpoch
+		}
+		op = moving.AppendHandOver(raftgroup.TakeOps(), copying, ms.replica.Time())
+		return nil
+	})
+	return op, err
+}
+
+// Opening returns the ops that let this group serve a queue that was handed over to it. They requeue the unacked
+// messages that no gateway has reported. The flag says whether all brokers have reported their consumers.
+func (ms *Moves) Opening(ctx context.Context, q entry.QueueID, epoch uint64, allReported bool) (ops []byte, err error) {
+	err = ms.inEpoch(ctx, q, epoch, func(moving queue.Moving, info *queue.Info) error {
+		ops = queue.AppendInEpoch(raftgroup.TakeOps(), q, epoch)
+		if !info.Arriving { // An earlier leader has opened the queue.
+			return nil
+		}
+		if !allReported {
+			ms.absence.missReport(q)
+		}
+		if unreported := moving.Unreported(); len(unreported) > 0 {
+			ops = queue.AppendReturn(ops, q, queue.Released, unreported)
+		}
+		ops = queue.AppendArrived(ops, q)
+		return nil
+	})
+	return ops, err
+}
+
+// applied lets the dead letters of a moving queue pass from its old group to its new one, as to a new leader.
+func (ms *Moves) applied(fx *queue.Effects) {
+	for _, q := range fx.Vacated {
+		ms.deaths.Abandon(q)
+	}
+	for _, q := range fx.HandedOver {
+		if moving, there := queue.MovingOf(ms.replica.Dispatcher, q); there {
+			ms.deaths.Inherit(moving.InheritDead())
+		}
+	}
+	for _, q := range fx.Thawed {
+		ms.deaths.Reconsider(q)
+	}
+}
+
+// turnsAway reports whether a request asks for a frozen queue, for which this group doesn't answer. The group still
+// takes the gateways' reports, as a recovering leader does.
+func (ms *Moves) turnsAway(m *gateway.Message) bool {
+	q := m.Queue
+	switch m.Kind {
+	case gateway.MsgGet, gateway.MsgCount, gateway.MsgPurge, gateway.MsgDelete:
+	case gateway.MsgAttach:
+		q = m.Consumer.Queue
+	default:
+		return false
+	}
+	return m.Call != 0 && ms.replica.State.IsFrozen(q)
+}
