@@ -17,8 +17,8 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = copiesVersion
-	copiesVersion           = 13
+	checkpointVersion       = 13
+	copiesVersion           = 13 // the first version with the contents that are copied for a move
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
 	// checkpointBuffer is how much is written or read at once, in bytes.

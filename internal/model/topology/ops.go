@@ -77,7 +77,7 @@ const (
 	opJournal            opCode = 65
 	opSetAdmission       opCode = 66
 	opNextRepairEpoch    opCode = 67
-	opSetMove            opCode = 72
+	opSetMove            opCode = 68
 )
 
 // op is one change, decoded.
