@@ -234,8 +234,12 @@ func TestCheckpointsOfUnknownVersionsAreRefused(t *testing.T) {
 	var b bytes.Buffer
 	must(NewMachine().Checkpoint(&b))
 	for version := range byte(checkpointVersion + 2) {
-		b.Bytes()[len(checkpointMagic)] = version
-		_, err := Restore(bytes.NewReader(b.Bytes()))
+		checkpoint := bytes.Clone(b.Bytes())
+		checkpoint[len(checkpointMagic)] = version
+		if version >= copiesVersion { // The counts before the end are all 0, and this version has one more.
+			checkpoint = slices.Insert(checkpoint, len(checkpoint)-len(checkpointEnd), 0)
+		}
+		_, err := Restore(bytes.NewReader(checkpoint))
 		if known := version >= 6 && version <= checkpointVersion; known == errors.Is(err, ErrMalformed) {
 			t.Errorf("version %d: Restore returned %v, want ErrMalformed only for versions that no release wrote", version, err)
 		}

@@ -1,8 +1,6 @@
 package messaging
 
 import (
-	"context"
-	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,48 +10,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// lateTopology is a Metadata that learns something new from a refresh.
-type lateTopology struct {
-	Metadata
-	refresh func() error
-}
-
-func (m lateTopology) Refresh(context.Context) error { return m.refresh() }
-
-func (u *movingQueue) step(to topology.Home) {
-	q := u.state.QueueByID(1)
-	u.change(topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), to))
-}
-
-// hold begins a move. The broker hears of its end only when it asks.
-func (u *movingQueue) hold(refresh func() error) {
-	u.step(topology.Home{Group: 1, Next: 2})
-	s := u.ch.conn.service
-	s.useMetadata(lateTopology{s.metadata, refresh})
-}
-
 func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		happen func(*movingQueue)
 		want   bool
 	}{
 		"nothing happens": {func(*movingQueue) {}, false},
-		"the queue is held": {func(u *movingQueue) {
-			u.hold(func() error { return nil })
-		}, false},
-		"the queue has moved": {(*movingQueue).move, true},
-		"the broker has missed the move": {func(u *movingQueue) {
-			u.hold(func() error { u.step(topology.Home{Group: 2, Former: 1}); return nil })
-		}, true},
-		"the broker can't ask for the move": {func(u *movingQueue) {
-			u.hold(func() error { return errors.New("no majority") })
-		}, true},
-		"the queue has moved back": {func(u *movingQueue) {
-			u.move()
-			u.step(topology.Home{Group: 2})
-			u.step(topology.Home{Group: 2, Next: 1})
-			u.step(topology.Home{Group: 1, Former: 2})
-		}, true},
+		// The ack follows its queue, so the new group has it too.
+		"the queue has moved":        {(*movingQueue).move, false},
 		"the process was paused":     {func(u *movingQueue) { u.ch.conn.service.config.Pause.Assume() }, true},
 		"the consumer has timed out": {func(u *movingQueue) { u.ch.takeBack(subscription{1, u.groups[1].consumer.ID}) }, true},
 	} {
@@ -65,7 +29,7 @@ func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
 			d := u.deliver(1)
 			c.happen(u)
 			testsupport.Must(t, u.ch.Settle(d.Tag, false, Acked))
-			if got := u.ch.MayComeAgain(t.Context(), d.Tag, d.Handout); got != c.want {
+			if got := u.ch.MayComeAgain(d.Tag, d.Handout); got != c.want {
 				t.Errorf("%s: MayComeAgain returns %v, want %v", name, got, c.want)
 			}
 		})
@@ -73,7 +37,7 @@ func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
 }
 
 func TestAQueueIsArrivingUntilItsFormerGroupIsEmpty(t *testing.T) {
-	u := newMovingQueue(t)
+	u := newQueueAtLevel(t, topology.MoveLevel-1)
 	h := Handout{queue: u.state.QueueByID(1)}
 	for _, home := range []topology.Home{{Group: 1, Next: 2}, {Group: 2, Former: 1}, {Group: 2}} {
 		u.step(home)

@@ -111,7 +111,7 @@ func TestARelocationWaitsForBufferedPublishes(t *testing.T) {
 		settled := make(chan struct{})
 		go func() {
 			defer close(settled)
-			c.service.AwaitFlushed(t.Context(), 1, nil)
+			c.service.AwaitFlushed(t.Context(), 1)
 		}()
 		select {
 		case <-settled:

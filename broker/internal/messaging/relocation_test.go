@@ -2,7 +2,6 @@ package messaging
 
 import (
 	"bytes"
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,17 +33,16 @@ type servingGroup struct {
 	getReply gateway.GetReply
 }
 
+func (g *servingGroup) Get(_ entry.QueueID, _ queue.ChannelID, _ bool, done func(gateway.GetReply)) {
+	done(g.getReply)
+}
+
 func (g *servingGroup) Attach(c queue.Consumer, to *gateway.Receiver, done func(error)) {
 	g.consumer = c
 	g.receiver = to
 	done(nil)
 }
 
-func (g *servingGroup) Get(_ entry.QueueID, _ queue.ChannelID, _ bool, done func(gateway.GetReply)) {
-	done(g.getReply)
-}
-
-func (*servingGroup) Leave(_ queue.ConsumerID, done func())       { done() }
 func (*servingGroup) Detach(_ queue.ConsumerID, done func())      { done() }
 func (*servingGroup) Limit(queue.ChannelID, uint32)               {}
 func (*servingGroup) Precedence(queue.ConsumerID) uint64          { return 5 }
@@ -61,9 +59,11 @@ type movingQueue struct {
 	committed bool
 }
 
-func newMovingQueue(t *testing.T) *movingQueue {
+func newMovingQueue(t *testing.T) *movingQueue { return newQueueAtLevel(t, topology.FormatLevel) }
+
+func newQueueAtLevel(t *testing.T, level uint64) *movingQueue {
 	u := &movingQueue{t: t, state: fakes.WithQueue(t, "q")}
-	u.change(topology.AppendRaiseFormatLevel(nil, topology.FormatLevel))
+	u.change(topology.AppendRaiseFormatLevel(nil, level))
 	s := newTestService(nil, nil)
 	s.useMetadata(changingTopology{&fakes.Backend{Topology: u.state}})
 	s.config.Group = func(id entry.GroupID) Group { return &u.groups[id] }
@@ -87,15 +87,40 @@ func (u *movingQueue) change(ops []byte) {
 	testsupport.Must(u.t, u.state.Apply(index, payload, new(topology.Effects)))
 }
 
-func (u *movingQueue) move() {
-	u.step(topology.Home{Group: 1, Next: 2})
-	u.step(topology.Home{Group: 2, Former: 1})
+func (u *movingQueue) step(to topology.Home) {
+	q := u.state.QueueByID(1)
+	u.change(topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), to))
+	if now := u.state.QueueByID(1).Home(); now != to {
+		u.t.Fatalf("the queue's home is %+v, want %+v", now, to)
+	}
 }
 
-// deliver lets a group deliver a message to its consumer, and returns what the client gets.
+func (u *movingQueue) setMove(m topology.Move) {
+	u.change(topology.AppendSetMove(nil, 1, u.state.QueueByID(1).Epoch, m))
+}
+
+func (u *movingQueue) hold() {
+	u.setMove(topology.Move{To: 2})
+	u.step(topology.Home{Group: 1, Next: 2})
+	u.groups[1].hasLostQueues = true
+}
+
+func (u *movingQueue) move() {
+	u.hold()
+	u.setMove(topology.Move{To: 2, HandedOver: true})
+	u.step(topology.Home{Group: 2})
+}
+
+// send lets a group deliver a message to the consumer, which has attached to group 1.
+func (u *movingQueue) send(from entry.GroupID, id entry.MessageID) {
+	g := &u.groups[1]
+	g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Channel: g.consumer.Channel, Queue: 1, Message: id}}, from, 0)
+}
+
+// deliver lets a group deliver a message to the consumer, and returns what the client gets.
 func (u *movingQueue) deliver(from entry.GroupID) Delivery {
-	g, c := &u.groups[from], u.ch.conn
-	g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Channel: g.consumer.Channel, Queue: 1, Message: 1}}, 0)
+	u.send(from, 1)
+	c := u.ch.conn
 	batch, _ := take(c, outgoing{})
 	testsupport.Must(u.t, newWriter(u.t.Context(), c).write(&batch))
 	return u.received
@@ -105,14 +130,13 @@ func (u *movingQueue) deliver(from entry.GroupID) Delivery {
 func TestNoDeliveryOfAMovedQueueFollowsItsCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newMovingQueue(t)
-		c, former := u.ch.conn, &u.groups[1]
+		c := u.ch.conn
 		u.ch.SetSharedPrefetch(1)
 		testsupport.Must(t, u.ch.Consume(t.Context(), ConsumerSpec{Queue: "q", Tag: "c"}, func(string) {}))
 		u.ch.Await()
 		u.deliver(1)
-		former.receiver.Deliver([]queue.Delivery{{Consumer: former.consumer.ID, Queue: 1, Message: 2}}, 0)
+		u.send(1, 2)
 		u.move()
-		c.supervisor.followRelocatedQueues()
 		defer c.supervisor.stop()
 
 		u.ch.Cancel("c", true)
@@ -142,12 +166,10 @@ func TestAConsumerKeepsItsPrefetchWhenItsQueueMoves(t *testing.T) {
 		u.ch.Await()
 		u.deliver(1)
 		u.move()
-		c.supervisor.followRelocatedQueues()
 		defer c.supervisor.stop()
 
-		g := &u.groups[2]
 		for id := entry.MessageID(2); id <= 5; id++ {
-			g.receiver.Deliver([]queue.Delivery{{Consumer: g.consumer.ID, Queue: 1, Message: id}}, 0)
+			u.send(2, id)
 		}
 		expectLast("after the move", 2)
 		testsupport.Must(t, u.ch.Settle(1, false, Acked))
@@ -170,7 +192,6 @@ func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
 			testsupport.Must(t, u.ch.Consume(t.Context(), spec, func(string) {}))
 			u.ch.Await()
 			u.move()
-			u.ch.conn.supervisor.followRelocatedQueues()
 			defer u.ch.conn.supervisor.stop()
 
 			d := u.deliver(2)
@@ -178,12 +199,6 @@ func TestAConsumerKeepsItsTermsWhenItsQueueMoves(t *testing.T) {
 			if asked := spec.Arguments[entry.IdentityKey] == true; identified != asked || d.Consumer != spec.Tag {
 				t.Errorf("after the move, consumer %q gets a delivery for %q with identity: %v; want its own tag, and identity: %v",
 					spec.Tag, d.Consumer, identified, asked)
-			}
-			got, want := u.groups[2].consumer, u.groups[1].consumer
-			want.ID = got.ID
-			want.Precedence = u.groups[1].Precedence(want.ID)
-			if got != want {
-				t.Errorf("the new group has the consumer %+v, want %+v", got, want)
 			}
 		})
 	}
@@ -244,54 +259,6 @@ func TestATransactionKeepsItsDelayedAndMandatoryPublishesWhenItsQueueMoves(t *te
 	})
 }
 
-func TestAGetFindsAQueueThatHasSwitchedUnnoticed(t *testing.T) {
-	for name, former := range map[string]gateway.GetReply{"departed": {}, "dropped": {Err: queue.ErrNoQueue}} {
-		t.Run(name, func(t *testing.T) {
-			u := newMovingQueue(t)
-			u.groups[1].getReply = former
-			u.groups[2].getReply = gateway.GetReply{Found: true}
-			u.hold(func() error {
-				u.step(topology.Home{Group: 2, Former: 1})
-				return nil
-			})
-			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
-			if counts := u.ch.counts.sum; counts.Get != 1 || counts.GetEmpty != 0 {
-				t.Errorf("got %d messages and %d empty answers, want the new group's message", counts.Get, counts.GetEmpty)
-			}
-		})
-	}
-}
-
-// awaitedTopology is a Metadata that changes while it is awaited.
-type awaitedTopology struct {
-	Metadata
-	change func()
-}
-
-func (m awaitedTopology) Await(_ context.Context, holds func(*topology.State) bool) error {
-	m.change()
-	m.View(func(s *topology.State) { holds(s) })
-	return nil
-}
-
-func TestAGetWaitsForTheEndOfAHold(t *testing.T) {
-	for name, end := range map[string]topology.Home{"switched": {Group: 2, Former: 1}, "cancelled": {Group: 1}} {
-		t.Run(name, func(t *testing.T) {
-			u := newMovingQueue(t)
-			u.hold(func() error { return nil })
-			s := u.ch.conn.service
-			s.useMetadata(awaitedTopology{s.metadata, func() {
-				u.step(end)
-				u.groups[end.Group].getReply = gateway.GetReply{Found: true}
-			}})
-			testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
-			if counts := u.ch.counts.sum; counts.Get != 1 || counts.GetEmpty != 0 {
-				t.Errorf("got %d messages and %d empty answers, want the message", counts.Get, counts.GetEmpty)
-			}
-		})
-	}
-}
-
 // Only a closing connection gets such a route, because others wait for the end of the hold.
 func TestAPublishToAHeldQueueIsRefusedHoweverItsBodyArrives(t *testing.T) {
 	for _, pieces := range [][]string{{"ab"}, {"a", "b"}} {
@@ -317,10 +284,42 @@ func TestARouteFromDuringAHoldIsGoodOnceThatHoldIsCancelled(t *testing.T) {
 	p := &u.ch.Publisher
 	testsupport.Must(t, p.BeginPublish(nil, []byte("q"), false))
 	held := *p.incoming.Route
-	u.step(topology.Home{Group: 1, Next: 2})
+	u.hold()
 	held.Relocating = true
 	u.step(topology.Home{Group: 1})
 	if r := p.parts.router.Follow(&held); r.Relocating || len(r.Targets) != 1 {
 		t.Errorf("the route is %+v, want one target and no relocation, or the publish gets a nack", r)
 	}
+}
+
+// complete answers the only submission, which the given group must have.
+func (u *movingQueue) complete(g entry.GroupID, o raftgroup.Outcome) {
+	u.t.Helper()
+	taken, others := u.groups[g].taken, u.groups[3-g].taken
+	if len(taken) != 1 || len(others) > 0 || u.committed {
+		u.t.Fatalf("group %d has %d submissions, and the other %d (committed: %t); want 1 and 0, and no answer yet",
+			g, len(taken), len(others), u.committed)
+	}
+	u.groups[g].taken = nil
+	taken[0].Done(o)
+	synctest.Wait()
+}
+
+func (u *movingQueue) expectEnd(committed bool) {
+	u.t.Helper()
+	if n := len(u.groups[1].taken) + len(u.groups[2].taken); n > 0 || u.committed != committed {
+		u.t.Fatalf("got %d more submissions (committed: %t), want none (%t)", n, u.committed, committed)
+	}
+	u.ch.Await()
+}
+
+// That group's gateway lets the ack follow the queue, behind the channel's earlier requests.
+func TestAnAckGoesOnlyToTheGroupThatItsConsumerHasUsed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorker(t)
+		w.move()
+		w.commit(t.Context(), Acked)
+		w.complete(1, raftgroup.Outcome{Index: 1})
+		w.expectEnd(true)
+	})
 }

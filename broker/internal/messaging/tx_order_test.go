@@ -134,10 +134,8 @@ func TestACommitWithOutdatedRoutesCountsNoFailedDelivery(t *testing.T) {
 			t.Fatal("the commit has succeeded, want 406")
 		}
 		w.expectEnd(false)
-		for _, failed := range w.ch.failedDeliveries() {
-			if len(failed) > 0 {
-				t.Errorf("the close would count these deliveries as failed: %v; want none", failed)
-			}
+		if failed := w.ch.failedDeliveries(); failed == nil || len(failed) > 0 {
+			t.Errorf("the close would count these deliveries as failed: %v; want an empty set", failed)
 		}
 	})
 }
@@ -257,8 +255,7 @@ func TestTheAcksOfATransactionFollowAQueueThatMovesDuringItsCommit(t *testing.T)
 		publishes := w.take(1, false)
 		w.move()
 		w.store(publishes...)
-		w.complete(1, raftgroup.Outcome{Index: 1})
-		w.complete(2, raftgroup.Outcome{Index: 1})
+		w.complete(1, raftgroup.Outcome{Index: 1}) // This group's gateway passes them on.
 		w.expectEnd(true)
 	})
 }

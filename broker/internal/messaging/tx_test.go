@@ -16,7 +16,11 @@ import (
 type recordingGroup struct {
 	Group
 	taken []*gateway.Submission
+	// hasLostQueues is set if the queues are held, or have moved.
+	hasLostQueues bool
 }
+
+func (g *recordingGroup) IsElsewhere(entry.QueueID) bool { return g.hasLostQueues }
 
 func (g *recordingGroup) Submit(s *gateway.Submission) { g.taken = append(g.taken, s) }
 

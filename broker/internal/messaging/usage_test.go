@@ -29,8 +29,8 @@ func TestOnlyACrowdedBrokerThatIsLowOnMemoryRefusesConsumers(t *testing.T) {
 			return ch.conn
 		}
 		with(c.total - c.own)
-		with(1).consumers.forgetReplaced(&consumer{})
-		with(0).consumers.forgetReplaced(&consumer{})
+		with(1).consumers.unregister(0)
+		with(0).consumers.unregister(0)
 		if refusal := with(c.own).quota.checkCrowded(); (refusal != nil) != c.refused {
 			t.Errorf("%+v: the refusal is %v", c, refusal)
 		}

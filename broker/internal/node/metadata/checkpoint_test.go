@@ -24,7 +24,7 @@ func TestACheckpointRaisesTheVersionAfterItsRelocations(t *testing.T) {
 		testsupport.Must(t, err)
 		s.apply(declare)
 		leader.apply(declare)
-		leader.apply(topology.AppendRelocationStep(nil, 1, 0, topology.Home{Group: 1}, topology.Home{Group: 1, Next: 2}))
+		leader.apply(topology.AppendSetMove(nil, 1, 0, topology.Move{To: 2}))
 
 		s.replica.observer = deafObserver{}
 		s.replica.node = new(replicate.Node) // A replica that is catching up applies no policies.

@@ -4,14 +4,12 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
-
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // blockedPublisher is a broker whose client never finishes its publish.
 type blockedPublisher struct{ Observer }
 
-func (blockedPublisher) OnRelocated(ctx context.Context, _ uint64, _ []topology.RelocatedQueue) {
+func (blockedPublisher) OnRelocated(ctx context.Context, _ uint64) {
 	<-ctx.Done()
 }
 

@@ -26,7 +26,7 @@ func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
 		u.timers = append(u.timers, f)
 	}
 	u.ledBy("b2", 1)
-	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 1, Prefetch: prefetch}, &Receiver{Deliver: func([]queue.Delivery, uint32) {}}, func(error) {})
+	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 1, Prefetch: prefetch}, &Receiver{Deliver: func([]queue.Delivery, entry.GroupID, uint32) {}}, func(error) {})
 	return u
 }
 

@@ -36,7 +36,7 @@ func (u *holdingClient) nextDelivery(to queue.Consumer) queue.Delivery {
 
 // consume attaches a consumer, which gets two messages.
 func (u *holdingClient) consume(c queue.Consumer) {
-	u.Attach(c, &Receiver{Deliver: func([]queue.Delivery, uint32) {}}, func(error) {})
+	u.Attach(c, &Receiver{Deliver: func([]queue.Delivery, entry.GroupID, uint32) {}}, func(error) {})
 	u.answer()
 	u.Receive("b2", &Message{Kind: MsgDeliver, Term: 1, Deliveries: []queue.Delivery{u.nextDelivery(c), u.nextDelivery(c)}})
 }

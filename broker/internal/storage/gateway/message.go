@@ -61,7 +61,7 @@ const (
 	MsgCopied
 
 	// From a Client to a Server, since release 0.2.0.
-	MsgAdopt
+	MsgAdopt // only an older release sends it, to begin a move, and this one refuses
 	MsgExpiries
 
 	_ // peermsg.Question

@@ -193,35 +193,8 @@ func NewNeeded() *Message { return &Message{Kind: MsgNeeded} }
 func NewNeededReply(ids []uint64) *Message { return &Message{Kind: MsgReply, numbers: ids} }
 func (m *Message) needed() []uint64        { return m.numbers }
 
-// NewAdopt asks a relocation's old group for the ops that create the given queues in their new group. The number
-// identifies the relocation, and becomes each queue's QueueCounts.Number.
-func NewAdopt(queues []entry.QueueID, number uint64) *Message {
-	return &Message{Kind: MsgAdopt, numbers: convert[uint64](queues), m: number}
-}
-
-// NewTakeOver is like NewAdopt, but asks for the op queue.TakeOver instead of queue.Adopt. The queues must be sealed
-// with the given epoch, which is the number of the relocation. Flag 0 marks such a MsgAdopt. This release sends no
-// other MsgAdopt, but still answers one without the flag.
-func NewTakeOver(queues []entry.QueueID, epoch uint64) *Message {
-	m := NewAdopt(queues, epoch)
-	m.n = flagBits(true)
-	return m
-}
-
-// IsTakeOver reports whether m was created by NewTakeOver.
-func (m *Message) IsTakeOver() bool { return m.Kind == MsgAdopt && m.flag(0) }
-
-// Queues reads a MsgCount or MsgAdopt. AdoptNumber reads a MsgAdopt.
+// Queues reads a MsgCount.
 func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
-func (m *Message) AdoptNumber() uint64     { return m.m }
-
-// NewAdoptReply carries the ops that a MsgAdopt asked for, and lists the queues that the ops leave out.
-func NewAdoptReply(ops []byte, missing []entry.QueueID) *Message {
-	return &Message{Kind: MsgReply, data: ops, numbers: convert[uint64](missing)}
-}
-
-// adoption reads the reply to a MsgAdopt.
-func (m *Message) adoption() (ops []byte, missing []entry.QueueID) { return m.data, m.Queues() }
 
 // NewExpiries asks when messages expire.
 func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {

@@ -85,8 +85,7 @@ var examples = map[string]*Message{
 	"has-member-reply":     NewHasMemberReply(true),
 	"needed":               NewNeeded(),
 	"needed-reply":         NewNeededReply([]uint64{2, 3}),
-	"adopt":                NewAdopt([]entry.QueueID{2, 3}, 4),
-	"adopt-reply":          NewAdoptReply(someBytes, []entry.QueueID{3}),
+	"adopt":                {Kind: MsgAdopt, numbers: []uint64{2, 3}, m: 4},
 	"expiries":             NewExpiries(2, someRanges),
 	"expiries-reply":       NewExpiriesReply([]uint64{0, 3}, nil),
 	"count":                fromRelease020(NewCount(2)),
@@ -223,8 +222,6 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["has-member"].member()), "2")
 	expect(fmt.Sprintln(examples["has-member-reply"].hasMember()), "true")
 	expect(fmt.Sprintln(examples["needed-reply"].needed()), "[2 3]")
-	expect(fmt.Sprintln(examples["adopt"].Queues(), examples["adopt"].AdoptNumber()), "[2 3] 4")
-	expect(fmt.Sprintln(examples["adopt-reply"].adoption()), "[1 2] [3]")
 	expect(fmt.Sprintln(examples["expiries-reply"].expiries(2)), "[0 3] [{0 0s} {0 0s}] <nil>")
 	expect(fmt.Sprintln(examples["count"].Queues(), examples["count"].IsCountNow()), "[2] false")
 	expect(fmt.Sprintln(examples["count-now"].Queues(), examples["count-now"].IsCountNow()), "[2 3] true")

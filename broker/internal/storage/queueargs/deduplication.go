@@ -21,12 +21,6 @@ func deduplication(q *topology.Queue) queue.Deduplication {
 	return window(d)
 }
 
-// DeduplicatesWithoutWindow reports whether q knows a key only while the key's message is queued.
-func DeduplicatesWithoutWindow(q *topology.Queue) bool {
-	d := deduplication(q)
-	return d.Header != "" && d.Size == 0
-}
-
 func window(d topology.Deduplication) queue.Deduplication {
 	return queue.Deduplication{Header: d.Header, Size: uint32(min(cmp.Or(d.Size, defaultCacheSize), queue.MaxKeys)), TTL: lifetime(d.TTL)}
 }

@@ -1,39 +1,15 @@
 package queuegroup
 
 import (
-	"encoding/binary"
 	"errors"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/queue"
 )
-
-func TestQueuesWithManyKeysAreNotAdoptedTogether(t *testing.T) {
-	const other = linkQueue + 1
-	u := newLeaderUnderTest(t, "b1")
-	seen := queue.SeenKeys{Queue: linkQueue, Exchange: "x", Keys: make([]queue.SeenKey, adoptBytes/len(queue.KeyHash{}))}
-	for i := range seen.Keys {
-		binary.LittleEndian.PutUint64(seen.Keys[i].Hash[:], uint64(i))
-	}
-	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendRemember(create(other), &seen, 0)})
-	u.run()
-	leftOut := func(queues ...entry.QueueID) (left []entry.QueueID) {
-		_, left = u.relocations.adoptOps(gateway.NewAdopt(queues, 7))
-		return left
-	}
-	if left := leftOut(linkQueue, other); !slices.Equal(left, []entry.QueueID{other}) {
-		t.Errorf("with the large queue first, the queues %v are left out, want the small one", left)
-	}
-	if left := leftOut(other, linkQueue); len(left) > 0 {
-		t.Errorf("with the small queue first, the queues %v are left out, want none", left)
-	}
-}
 
 func TestExpiredKeysAreSweptOnceTheLevelHasRisen(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")

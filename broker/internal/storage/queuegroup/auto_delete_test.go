@@ -104,7 +104,7 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerGoesWithItsBroker(t *testing.T) {
 			p.returns()
 			p.CloseChannel(p.holder, func() {})
 		},
-		"the consumer follows the queue": func(_ *leaderUnderTest, p *peerUnderTest) { p.Leave(2, func() {}) },
+		"the consumer follows the queue": func(_ *leaderUnderTest, p *peerUnderTest) { p.leave(2) },
 		"the leader fails too":           func(u *leaderUnderTest, _ *peerUnderTest) { u.leadsAnew() },
 	} {
 		t.Run(name, func(t *testing.T) {

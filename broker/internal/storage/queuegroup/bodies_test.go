@@ -37,7 +37,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 				u.run()
 			}
 			var ref entry.Ref
-			b1.to.Deliver = func(deliveries []queue.Delivery, _ uint32) { ref = deliveries[0].Ref }
+			b1.to.Deliver = func(deliveries []queue.Delivery, _ entry.GroupID, _ uint32) { ref = deliveries[0].Ref }
 			b1.consume(1)
 			u.run()
 

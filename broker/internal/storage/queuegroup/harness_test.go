@@ -103,7 +103,7 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 	u.broker.members = names
 	for i, name := range names {
 		p := &peerUnderTest{leader: u, name: name, holder: queue.ChannelID(10 * (i + 1))}
-		p.to.Deliver = func(deliveries []queue.Delivery, _ uint32) {
+		p.to.Deliver = func(deliveries []queue.Delivery, _ entry.GroupID, _ uint32) {
 			for _, d := range deliveries {
 				p.take(d)
 			}

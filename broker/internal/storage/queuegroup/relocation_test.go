@@ -42,7 +42,12 @@ func TestExpelledConsumerKeepsUnackedMessages(t *testing.T) {
 	u.expectLeft(0, 4)
 	consumers(2)
 	b2.settle(false, 1, 2)
-	b2.Leave(2, func() {})
+	b2.leave(2)
 	consumers(1)
 	u.expectLeft(0, 2)
+}
+
+// leave detaches a consumer as release 0.6.0 does when the consumer follows its queue.
+func (p *peerUnderTest) leave(id queue.ConsumerID) {
+	p.Call(gateway.NewDetach(id, true), func(*gateway.Message) {})
 }

@@ -61,7 +61,7 @@ func (s *settleTest) deliverOne(c queue.Consumer) {
 	s.t.Helper()
 	s.gateway.Submit(&gateway.Submission{Ops: queue.AppendCreate(raftgroup.TakeOps(), c.Queue, queue.Settings{})})
 	s.gateway.Submit(&gateway.Submission{Ops: append(queue.AppendEnqueue(raftgroup.TakeOps(), []entry.QueueID{c.Queue}, 1), 'x')})
-	to := &gateway.Receiver{Deliver: func(list []queue.Delivery, _ uint32) { s.got = append(s.got, list...) }}
+	to := &gateway.Receiver{Deliver: func(list []queue.Delivery, _ entry.GroupID, _ uint32) { s.got = append(s.got, list...) }}
 	s.gateway.Attach(c, to, func(error) {})
 	s.arrive(len(s.sent))
 	if len(s.got) != 1 {

@@ -28,7 +28,7 @@ func TestAGroupSkipsTheOpsOfAReplacedCarrier(t *testing.T) {
 func TestACarrierAnnouncesNothingWhileItHoldsAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newIdleCarrier(t)
-		c.deliver([]queue.Delivery{{Queue: c.queue.ID, Message: 1}}, 0)
+		c.deliver([]queue.Delivery{{Queue: c.queue.ID, Message: 1}}, c.queue.Former, 0)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := c.advance(ctx); err != nil || c.phase != carryingReady { // The new group has no leader to answer.
