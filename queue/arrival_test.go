@@ -49,7 +49,7 @@ func (s *side) apply(now time.Duration, ops []byte) *Effects {
 	must(b.Open(payload))
 	for b.NextSubmission() {
 		for op := (Op{}); b.NextOp(&op); {
-			if op.Kind == Enqueue {
+			if op.enqueues() || op.Kind == Copy {
 				s.contents[entry.Ref{Index: s.m.current.index, Offset: op.Offset, Size: op.Size}] = string(payload[op.Offset : op.Offset+op.Size])
 			}
 		}

@@ -131,9 +131,10 @@ func FuzzOps(f *testing.F) {
 	for _, ops := range append(featureOps(), AppendDelayedArrived(nil, 8)) {
 		f.Add(ops)
 	}
+	f.Add(AppendVacate(append(AppendCopy(AppendFreeze(nil, 7, 400), 7, 499, 1, 1), 'c'), 7, 400))
 	f.Fuzz(func(t *testing.T, ops []byte) {
-		if hasKind(ops, InEpoch) {
-			return // Apply may skip the ops after it without reading them. FuzzBatch covers that op.
+		if hasKind(ops, InEpoch) || hasKind(ops, HandOver) {
+			return // Apply may skip the ops after the first, and the end of the second. FuzzBatch covers those ops.
 		}
 		checked := checkOps(ops)
 		m := sampleMachine()
@@ -164,7 +165,7 @@ func FuzzBatch(f *testing.F) {
 	batch := AppendSubmission(AppendBatch(nil, 1), 1, 1, sampleOps())
 	f.Add(batch)
 	f.Add(AppendSubmission(batch, 1, 1, nil))
-	for _, ops := range featureOps() {
+	for _, ops := range append(featureOps(), sampleMoves()...) {
 		f.Add(AppendSubmission(AppendBatch(nil, int64(time.Minute)), 0, 0, ops))
 	}
 	f.Fuzz(func(t *testing.T, payload []byte) {
@@ -205,7 +206,9 @@ func FuzzBatch(f *testing.F) {
 }
 
 func FuzzRestore(f *testing.F) {
-	for _, m := range []*Machine{NewMachine(), sampleMachine()} {
+	moved := NewMachine()
+	must(moved.Apply(1, AppendSubmission(AppendBatch(nil, 99), 0, 0, AppendCopy(slices.Concat(sampleMoves()...), 9, 5, 1, 0)), new(Effects)))
+	for _, m := range []*Machine{NewMachine(), sampleMachine(), moved} {
 		var b bytes.Buffer
 		must(m.Checkpoint(&b))
 		f.Add(b.Bytes())
