@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -44,14 +46,15 @@ type Part[P comparable] struct {
 	Ops   []byte
 	// Ordinals holds each op's position in the whole submission.
 	Ordinals []int
-	// IsNumbered is set if the ops are publishes with a producer's sequence number. A group remembers such a number
-	// once for all its queues. If the part went to a group that has got the same publish for other queues, that group
-	// would drop it as a duplicate.
+	// IsNumbered is set if the ops are publishes with a producer's sequence number, and the place is not the zero one.
+	// Such a publish keeps all its queues, even those in other places. A group remembers the number once for all its
+	// queues, so it would drop a second piece of the publish as a duplicate, and the producer's retry too.
 	IsNumbered bool
 }
 
 // Split divides a submission's ops by the places of their queues, and keeps their order within each part. The zero
-// place gets the ops that don't follow a queue. A publish to queues in several places is repeated in each part.
+// place gets the ops that don't follow a queue. A publish to queues in several places is repeated in each part,
+// unless it is numbered: see Part.IsNumbered.
 //
 // The parts are applied separately, so an op SettleIfStored can't depend on the publishes. Split leaves such ops out,
 // and returns the results that say so.
@@ -77,6 +80,11 @@ func Split[P comparable](ops []byte, placeOf func(entry.QueueID) P) (parts []*Pa
 		case op.enqueues() && op.followsQueue():
 			publish := publishOpOf(&op, ops, start, b.ops.Offset())
 			places, queues := groupByPlace(publish.Queues, placeOf)
+			away := slices.IndexFunc(places, func(place P) bool { return place != here })
+			if away >= 0 && op.Sequence > 0 {
+				queues[places[away]] = publish.Queues
+				places = places[away : away+1]
+			}
 			for _, place := range places {
 				p := partFor(place, ordinal)
 				p.Ops = publish.Append(p.Ops, queues[place])

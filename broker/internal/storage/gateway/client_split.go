@@ -57,7 +57,7 @@ func (c *Client) submitInParts(s *Submission, released *move) {
 }
 
 // submitPart submits a part that has followed its queue. It refuses numbered publishes whose queue has changed its
-// group: see queue.Part. Their producer sends them again, by the new route.
+// group, because their other queues may not be there: see queue.Part. Their producer sends them again, by the new route.
 func (c *Client) submitPart(to *Client, released *move, part *Submission, p *queue.Part[*move]) {
 	if p.IsNumbered && to != c {
 		refused := raftgroup.Outcome{Index: 1}
