@@ -68,10 +68,17 @@ func (c *Client) passOn(q entry.QueueID, to *Client, heldIn uint32) {
 	for id, part := range channels {
 		to.mu.channels.open(id).add(q, part)
 	}
+	calls := c.mu.calls.takeOf(q)
+	for _, w := range calls {
+		// The leader would deliver to a reported consumer at once, before its client has got the answer to this call.
+		if w.message.Kind == MsgAttach {
+			consumers.remove(w.message.Consumer.ID)
+		}
+	}
 	report := newChannelReport(channels, to.toLeader)
 	report.sendConsumers(consumers, nil)
 	report.sendChannels()
-	for _, w := range c.mu.calls.takeOf(q) {
+	for _, w := range calls {
 		to.callLocked(w)
 	}
 	// After a pause of this process, the new group may have given up on the report, and delivered the messages again.

@@ -331,6 +331,17 @@ func TestACallForAFrozenQueueIsRepeated(t *testing.T) {
 	u.expectTold("<nil>")
 }
 
+// The leader would take a report for a consumer that its client knows, and deliver before the call has its answer.
+func TestAPendingAttachIsNotReportedAsAConsumer(t *testing.T) {
+	u := newMovingBroker(t)
+	u.attach(u.a)
+	u.a.answer(NewReply(ErrMoved))
+	u.transfer(u.a, u.b)
+	u.b.expect("attach")
+	u.b.answer(NewReply(nil))
+	u.expectTold("attached <nil>")
+}
+
 func TestAWithdrawnCallIsNotSentAfterAHold(t *testing.T) {
 	for _, isHeldFirst := range []bool{false, true} {
 		u := newMovingBroker(t)
