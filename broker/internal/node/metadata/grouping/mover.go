@@ -47,7 +47,7 @@ func (m *Mover) Run(ctx context.Context) {
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
 	isAnyMoving := func(s *topology.State) bool { return len(s.Registry().Relocating()) > 0 }
-	for m.Topology.Await(ctx, isAnyMoving) == nil {
+	for ctx.Err() == nil && m.Topology.Await(ctx, isAnyMoving) == nil { // Await ignores ctx while a queue moves.
 		var moving []*topology.Queue
 		var seen uint64
 		m.Topology.View(func(s *topology.State) { moving, seen = s.Registry().Relocating(), s.Applied() })
