@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -111,6 +112,70 @@ func (s *Store) Submit(group entry.GroupID, ops []byte) {
 	s.t.Helper()
 	_, err := s.Gateways.Get(group).SubmitAndWait(s.t.Context(), ops)
 	testsupport.Must(s.t, err)
+}
+
+// Publish adds n messages to a queue in the group q.Group.
+func (s *Store) Publish(q *topology.Queue, n int) {
+	s.t.Helper()
+	var ops []byte
+	for range n {
+		ops = append(queueargs.AppendPublish(ops, []entry.QueueID{q.ID}, nil, nil, []byte{0, 0}, 1), 'x')
+	}
+	s.Submit(q.Group, ops)
+}
+
+// Inspect returns what a group has of a queue, once all goroutines wait. The Info is empty if the group lacks the queue.
+func (s *Store) Inspect(group entry.GroupID, q entry.QueueID) (info queue.Info, hasCopies bool) {
+	s.t.Helper()
+	synctest.Wait()
+	g := s.Groups.Get(group)
+	info, err := raftgroup.AskReadOnly(s.t.Context(), g.Loop(), func() queue.Info {
+		_, hasCopies = g.State().Copies()[q]
+		found, _ := g.State().Queue(q)
+		return found
+	})
+	testsupport.Must(s.t, err)
+	return info, hasCopies
+}
+
+// Step takes a step of a queue's move in the topology alone, and returns the queue's new record.
+func (s *Store) Step(id entry.QueueID, to topology.Home) *topology.Queue {
+	s.t.Helper()
+	q := s.QueueByID(id)
+	return s.mustChange(id, topology.AppendRelocationStep(nil, id, q.Epoch, q.Home(), to))
+}
+
+// SetMove is like Step, for the queue's Move.
+func (s *Store) SetMove(id entry.QueueID, m topology.Move) *topology.Queue {
+	s.t.Helper()
+	return s.mustChange(id, topology.AppendSetMove(nil, id, s.QueueByID(id).Epoch, m))
+}
+
+func (s *Store) mustChange(id entry.QueueID, op []byte) *topology.Queue {
+	s.t.Helper()
+	results, err := s.Change(s.t.Context(), op)
+	if err != nil || results[0].Code != topology.OK {
+		s.t.Fatalf("the topology returns %+v and %v, want it to take the step", results, err)
+	}
+	synctest.Wait()
+	return s.QueueByID(id)
+}
+
+// HandOver takes the steps of a move up to the op HandOver, as a broker that fails before it records that op. It
+// returns the held queue's record. REQUIRES: the queue has the messages from 1 on, without a gap.
+func (s *Store) HandOver(q *topology.Queue, to entry.GroupID) *topology.Queue {
+	s.t.Helper()
+	copying := s.SetMove(q.ID, topology.Move{To: to}).Epoch
+	held := s.Step(q.ID, topology.Home{Group: q.Group, Next: to})
+	s.Submit(q.Group, queue.AppendFreeze(nil, q.ID, held.Epoch))
+	info, _ := s.Inspect(q.Group, q.ID)
+	for id := range entry.MessageID(info.Messages) {
+		s.Submit(to, queue.AppendCopy(nil, q.ID, copying, id+1, 0))
+	}
+	op, err := s.Groups.Get(q.Group).Moves.HandOver(s.t.Context(), q.ID, held.Epoch, copying)
+	testsupport.Must(s.t, err)
+	s.Submit(to, op)
+	return held
 }
 
 // IsInGroup reports whether the group q.Group has the queue.

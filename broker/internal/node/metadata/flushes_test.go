@@ -4,6 +4,11 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // blockedPublisher is a broker whose client never finishes its publish.
@@ -25,5 +30,95 @@ func TestABindStaysUnflushedWhileAPublishIsInFlight(t *testing.T) {
 		if got := s.Flushes.flushedUpTo(9); got != 4 {
 			t.Errorf("after binds at 5 and 8, the broker has flushed up to %d, want 4", got)
 		}
+	})
+}
+
+// idlePublisher is a broker whose clients have no publish to submit.
+type idlePublisher struct{ deafObserver }
+
+func (idlePublisher) OnRelocated(context.Context, uint64) {}
+
+// heldStore has adopted a topology whose queue 1 is held. It also plays the leader of the queue's group.
+type heldStore struct {
+	*lonelyStore
+	from      *gateway.Client
+	submitted uint64        // the number of the group's last submission
+	flushed   chan struct{} // closed at the end of the flush
+}
+
+func newHeldStore(t *testing.T, level uint64, clients Observer) *heldStore {
+	s, leader := &heldStore{lonelyStore: newLonelyStore(t), flushed: make(chan struct{})}, newLonelyStore(t)
+	leader.replica.mu.state = topology.New()
+	declare, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 1, Group: 1, Vhost: "/", Name: "q", Durable: true})
+	testsupport.Must(t, err)
+	leader.apply(append(topology.AppendRaiseFormatLevel(nil, level), declare...))
+	leader.apply(topology.AppendSetMove(nil, 1, 0, topology.Move{To: 2})) // A lower level refuses this.
+	leader.apply(topology.AppendRelocationStep(nil, 1, leader.QueueByID(1).Epoch, topology.Home{Group: 1}, topology.Home{Group: 1, Next: 2}))
+	s.replica.mu.state = leader.replica.mu.state
+
+	s.Flushes.moves, s.Flushes.observer = new(gateway.Moves), clients
+	for id := entry.GroupID(1); id <= 2; id++ {
+		s.Gateways.Put(id, gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 3, Remote: s, Moves: s.Flushes.moves}))
+	}
+	s.from = s.Gateways.Get(1)
+	s.from.SetLeader("b2", 1)
+	go func() {
+		defer close(s.flushed)
+		s.Flushes.flush(1, []topology.RelocatedQueue{{Now: s.QueueByID(1)}})
+	}()
+	synctest.Wait()
+	return s
+}
+
+func (s *heldStore) SendTo(_ string, _ byte, m *gateway.Message) bool {
+	if m.Kind == gateway.MsgSubmit {
+		s.submitted = m.SubmittedSeq()
+	}
+	return true
+}
+
+// applyLast completes the group's last submission.
+func (s *heldStore) applyLast() {
+	m := gateway.NewResults(gateway.Result{Seq: s.submitted, Index: 1})
+	m.Term = 1
+	s.from.Receive("b2", m)
+	synctest.Wait()
+}
+
+func (s *heldStore) expect(isHeld, isFlushed bool) {
+	s.t.Helper()
+	hasFlushed := false
+	select {
+	case <-s.flushed:
+		hasFlushed = true
+	default:
+	}
+	if held := s.from.IsElsewhere(1); held != isHeld || hasFlushed != isFlushed {
+		s.t.Errorf("BROKEN PROMISE: the gateway holds the queue: %t, and the flush has ended: %t; want %t and %t",
+			held, hasFlushed, isHeld, isFlushed)
+	}
+}
+
+func TestAHoldIsFlushedOnceTheOldGroupHasTheEarlierRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newHeldStore(t, topology.MoveLevel, idlePublisher{})
+		s.expect(true, false)
+		s.applyLast()
+		s.expect(true, true)
+	})
+}
+
+func TestAGatewayHoldsAQueueOnlyAfterTheRoutedPublishes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		newHeldStore(t, topology.MoveLevel, blockedPublisher{}).expect(false, false)
+	})
+}
+
+// That release would leave unacked messages in the old group, where the gateways no longer reach them.
+func TestAHoldOfAnOlderReleaseIsNeverFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newHeldStore(t, topology.MoveLevel-1, idlePublisher{})
+		s.applyLast()
+		s.expect(true, false)
 	})
 }

@@ -4,22 +4,23 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-func TestSpreadingSkipsAQueueThatDeduplicatesWithoutAWindow(t *testing.T) {
+func TestSpreadingSkipsOnlyQueuesThatCannotMove(t *testing.T) {
 	queues := []*topology.Queue{
 		{Name: "plain", Group: 1},
 		{Name: "without a window", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true}},
-		{Name: "with a size", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true, "x-cache-size": int32(9)}},
-		{Name: "with a time", Group: 1, Arguments: amqp.Table{"x-message-deduplication": true, "x-cache-ttl": int32(9)}},
+		{Name: "stream", Group: 1, Type: "stream"},
+		{Name: "in memory", Group: entry.Volatile},
 	}
 	var got []string
 	for _, q := range movableQueues(queues, 1)[0] {
 		got = append(got, q.Name)
 	}
-	if want := []string{"plain", "with a size", "with a time"}; !slices.Equal(got, want) {
+	if want := []string{"plain", "without a window"}; !slices.Equal(got, want) {
 		t.Errorf("the movable queues are %q, want %q", got, want)
 	}
 }

@@ -1,0 +1,223 @@
+package grouping_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/storetest"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
+)
+
+// moveTest has a queue with three messages, and a Mover that doesn't run yet.
+type moveTest struct {
+	*storetest.Store
+	t     *testing.T
+	q     *topology.Queue // the record from before the move
+	to    entry.GroupID
+	mover *grouping.Mover
+}
+
+func runMoveTest(t *testing.T, test func(*testing.T, *moveTest)) {
+	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+		q := s.Declare("q")
+		s.Publish(q, 3)
+		test(t, &moveTest{Store: s, t: t, q: q, to: 3 - q.Group, mover: &grouping.Mover{
+			Relocator: &grouping.Relocator{RelocatorConfig: s.Relocator.RelocatorConfig}, Groups: s.Groups,
+			Bodies: func(context.Context) grouping.Bodies { return fakes.NamedBodies{} },
+		}})
+	})
+}
+
+// move runs the Mover, and waits for the end of the queue's move.
+func (u *moveTest) move() error {
+	go u.mover.Run(u.t.Context())
+	ctx, cancel := context.WithTimeout(u.t.Context(), time.Minute)
+	defer cancel()
+	_, err := u.Relocator.RelocateQueues(ctx, []entry.QueueID{u.q.ID}, u.to)
+	return err
+}
+
+func (u *moveTest) pass(d time.Duration) { testsupport.Must(u.t, base.Sleep(u.t.Context(), d)) }
+
+// expectOnlyIn checks that one group serves the queue, and that the other has nothing of it.
+func (u *moveTest) expectOnlyIn(g entry.GroupID, messages uint64) {
+	u.t.Helper()
+	info, _ := u.Inspect(g, u.q.ID)
+	if home := u.QueueByID(u.q.ID).Home(); home != (topology.Home{Group: g}) || info.Messages != messages || info.Sealed {
+		u.t.Errorf("BROKEN PROMISE: the home is %+v, and group %d has %d messages (sealed: %t); want it to serve %d",
+			home, g, info.Messages, info.Sealed, messages)
+	}
+	if left, hasCopies := u.Inspect(3-g, u.q.ID); left.ID != 0 || hasCopies {
+		u.t.Errorf("the other group keeps %+v (copies: %t), want nothing", left, hasCopies)
+	}
+}
+
+func (u *moveTest) get(channel queue.ChannelID) gateway.GetReply {
+	reply := make(chan gateway.GetReply, 1)
+	u.Gateways.Get(u.q.Group).Get(u.q.ID, channel, false, func(r gateway.GetReply) { reply <- r })
+	return <-reply
+}
+
+func TestAQueueMovesWithItsUnackedMessages(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		const many = 9000 // They take several pages and submissions.
+		u.Publish(u.q, many)
+		u.get(1)
+		testsupport.Must(t, u.move())
+		u.expectOnlyIn(u.to, many+3)
+		if r := u.get(2); r.Delivery.Message != 2 || r.Delivery.Redelivered || r.Group != u.to {
+			t.Errorf("another channel gets %+v, want message 2 from the new group, for the first time", r)
+		}
+		u.Gateways.Get(u.q.Group).CloseChannel(1, func() {})
+		if r := u.get(2); r.Delivery.Message != 1 || !r.Delivery.Redelivered {
+			t.Errorf("after the first channel's end, the other gets %+v, want message 1 again", r)
+		}
+	})
+}
+
+func TestAConsumerIsNotCancelledWhenItsOldGroupDropsTheQueue(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		groups := make(chan entry.GroupID, 9)
+		u.Gateways.Get(u.q.Group).Attach(queue.Consumer{ID: 1, Channel: 1, Queue: u.q.ID, MaxUnwritten: 9}, &gateway.Receiver{
+			Deliver: func(list []queue.Delivery, from entry.GroupID, _ uint32) {
+				for range list {
+					groups <- from
+				}
+			},
+			Cancelled: func(queue.ConsumerID, bool) { t.Error("the consumer is cancelled, want it to go on") },
+		}, func(error) {})
+		testsupport.Must(t, u.move())
+		u.Publish(u.q, 1)
+		u.expectOnlyIn(u.to, 4)
+		for i, want := range []entry.GroupID{u.q.Group, u.q.Group, u.q.Group, u.to} {
+			if got := <-groups; got != want {
+				t.Errorf("delivery %d has come from group %d, want %d", i, got, want)
+			}
+		}
+	})
+}
+
+type unreadableBodies struct{ fakes.NamedBodies }
+
+func (unreadableBodies) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
+	return entry.Content{}, errors.New("wrong checksum")
+}
+
+type lostBodies struct{ fakes.NamedBodies }
+
+func (lostBodies) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
+	return entry.Content{}, log.ErrNotFound
+}
+
+func TestAMoveThatIsGivenUpSaysWhyAndLeavesTheQueueWhole(t *testing.T) {
+	others := []string{"b2", "b3"}
+	for want, change := range map[string]func(*grouping.Mover){
+		"in flight (waiting for b2, b3)": func(m *grouping.Mover) {
+			m.AwaitFlushed = func(context.Context, uint64) bool { return false }
+			m.Unflushed = func(uint64) []string { return others }
+		},
+		"stalled (waiting for b2, b3)": func(m *grouping.Mover) { m.Missing = func() []string { return others } },
+		"wrong checksum": func(m *grouping.Mover) {
+			m.Bodies = func(context.Context) grouping.Bodies { return unreadableBodies{} }
+		},
+		"lacks a message": func(m *grouping.Mover) {
+			m.Bodies = func(context.Context) grouping.Bodies { return lostBodies{} }
+		},
+	} {
+		runMoveTest(t, func(t *testing.T, u *moveTest) {
+			change(u.mover)
+			if err := u.move(); !errors.Is(err, grouping.ErrNotNow) || !strings.Contains(err.Error(), want) {
+				t.Errorf("BROKEN PROMISE: the move returned %v, want a refusal with %q", err, want)
+			}
+			u.expectOnlyIn(u.q.Group, 3)
+			if !u.get(1).Found {
+				t.Errorf("%s: the queue delivers nothing, want a message", want)
+			}
+		})
+	}
+}
+
+func TestNoMoveBeginsWhileABrokerIsAway(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		u.mover.Missing = func() []string { return []string{"b2"} }
+		_, err := u.mover.RelocateQueues(t.Context(), []entry.QueueID{u.q.ID}, u.to)
+		testsupport.ExpectError(t, "the move", err, grouping.ErrNotNow)
+		if !strings.Contains(err.Error(), "waiting for b2") || u.QueueByID(u.q.ID).IsMoving() {
+			t.Errorf("the move returned %v, want it to name b2, and not to begin", err)
+		}
+	})
+}
+
+func TestAnAbandonedHoldIsCancelledOnceItIsOverdue(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		began := time.Now()
+		u.HandOver(u.q, u.to)
+		found := u.get(1).Found // It waits for the end of the hold.
+		if waited := time.Since(began); !found || waited < grouping.ReleaseAfter {
+			t.Errorf("the get returned after %v (found: %t), want a message after at least %v", waited, found, grouping.ReleaseAfter)
+		}
+		u.expectOnlyIn(u.q.Group, 3)
+	})
+}
+
+func TestTheNextLeaderBeginsAnUnrecordedHandOverAgain(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		u.HandOver(u.q, u.to)
+		testsupport.Must(t, u.move())
+		u.expectOnlyIn(u.to, 3)
+	})
+}
+
+func TestARecordedHandOverIsNeverCancelled(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		u.HandOver(u.q, u.to)
+		epoch := u.SetMove(u.q.ID, topology.Move{To: u.to, HandedOver: true}).Epoch
+		u.pass(2 * grouping.ReleaseAfter)
+		testsupport.Must(t, u.move())
+		u.expectOnlyIn(u.to, 3)
+		if now := u.QueueByID(u.q.ID).Epoch; now != epoch {
+			t.Errorf("the move has ended in the epoch %d, want %d", now, epoch)
+		}
+	})
+}
+
+func TestAMoveBeginsAgainIfTheNewGroupHasLostTheHandOver(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		held := u.HandOver(u.q, u.to)
+		u.Submit(u.to, queue.AppendVacate(nil, u.q.ID, held.Epoch))
+		u.SetMove(u.q.ID, topology.Move{To: u.to, HandedOver: true})
+		testsupport.Must(t, u.move())
+		u.expectOnlyIn(u.to, 3)
+	})
+}
+
+// The new group would deliver a claimed message, while its claimant stores it in another queue.
+func TestAMoveWaitsForClaimsAndAllowsNoNewOnes(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		operator, first := u.Groups.Get(u.q.Group).Operator, []entry.Range{{First: 1, Last: 1}}
+		_, _, err := operator.Claim(t.Context(), u.q.ID, first)
+		testsupport.Must(t, err)
+		moved := make(chan error, 1)
+		go func() { moved <- u.move() }()
+		u.pass(time.Second)
+		synctest.Wait()
+		if _, _, err := operator.Claim(t.Context(), u.q.ID, []entry.Range{{First: 2, Last: 2}}); err == nil || len(moved) > 0 {
+			t.Fatalf("a second claim returns %v (the move has ended: %t), want a refusal while the move waits", err, len(moved) > 0)
+		}
+		u.Submit(u.q.Group, queue.AppendSettle(nil, u.q.ID, first))
+		testsupport.Must(t, <-moved)
+		u.expectOnlyIn(u.to, 2)
+	})
+}
