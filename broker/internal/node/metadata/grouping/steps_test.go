@@ -125,7 +125,10 @@ func TestAMoveThatIsGivenUpSaysWhyAndLeavesTheQueueWhole(t *testing.T) {
 	others := []string{"b2", "b3"}
 	for want, change := range map[string]func(*grouping.Mover){
 		"in flight (waiting for b2, b3)": func(m *grouping.Mover) {
-			m.AwaitFlushed = func(context.Context, uint64) bool { return false }
+			m.AwaitFlushed = func(ctx context.Context, _ uint64) bool {
+				_ = base.Sleep(ctx, time.Second) // Either end of the wait is a failure.
+				return false
+			}
 			m.Unflushed = func(uint64) []string { return others }
 		},
 		"stalled (waiting for b2, b3)": func(m *grouping.Mover) { m.Missing = func() []string { return others } },
