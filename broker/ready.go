@@ -17,6 +17,16 @@ import (
 // majority. The timeout is long enough for brokers that are already running to connect to this one.
 const leaderTimeout = 3 * time.Second
 
+// startMoves starts the jobs that take queues to other groups.
+func (b *Broker) startMoves() {
+	b.life.Run(b.relocator.Run)
+	mover := &grouping.Mover{
+		Relocator: b.metadata.Relocator, Groups: &b.groups,
+		Bodies: func(ctx context.Context) grouping.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
+	}
+	b.life.Run(mover.Run)
+}
+
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
 // groups that this broker leads. The topology group must have a leader. A queue group without a
 // majority doesn't delay the start. Requests to that group wait in its gateway, while the queues of
@@ -47,12 +57,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := retryOnTimeout(func() error { return b.metadata.ReachLowestLevel(ctx) }); err != nil {
 		return err
 	}
-	b.life.Run(b.relocator.Run)
-	mover := &grouping.Mover{
-		Relocator: b.metadata.Relocator, Groups: &b.groups,
-		Bodies: func(ctx context.Context) grouping.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
-	}
-	b.life.Run(mover.Run)
+	b.startMoves()
 	if b.config.mayGrow() {
 		if err := b.member.PrepareGrowth(ctx, b.config.Copies, b.config.Groups); err != nil {
 			return err

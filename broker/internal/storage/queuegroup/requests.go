@@ -86,12 +86,7 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 	case gateway.MsgReclaim:
 		g.deliveries.serveReclaim(from, m)
 	case gateway.MsgStream:
-		// This variant asks how soon offsets will be trimmed. That is only for display, so it may be stale.
-		if offsets, asks := m.RetentionQuestion(); asks {
-			reply(g.streams.retentionReply(m.Queue, offsets))
-		} else {
-			from.AfterReadIndex(func() { g.streams.serveStream(m, reply) })
-		}
+		g.streams.serveQuestion(from, m, reply)
 	case gateway.MsgDeadLetter:
 		g.rejections.Reject(from, m, from.IfServed(done))
 	}

@@ -164,3 +164,13 @@ func (s *streams) retentionReply(q entry.QueueID, offsets []uint64) *gateway.Mes
 	}
 	return gateway.NewRetentionReply(s.replica.State.RetentionUsed(q, offsets, s.replica.Time()))
 }
+
+// serveQuestion answers a MsgStream.
+func (s *streams) serveQuestion(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+	// This variant asks how soon offsets will be trimmed. That is only for display, so it may be stale.
+	if offsets, asks := m.RetentionQuestion(); asks {
+		reply(s.retentionReply(m.Queue, offsets))
+		return
+	}
+	from.AfterReadIndex(func() { s.serveStream(m, reply) })
+}
