@@ -22,6 +22,8 @@ const (
 	confirmTime = 10 * time.Second
 	// maxBatch is how many messages are moved together.
 	maxBatch = 1024
+	// maxFollows is how often a batch follows target queues that have changed their groups.
+	maxFollows = 8
 )
 
 var (

@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,12 +80,10 @@ func (j *moveJob) run() result {
 // publish enqueues the messages in their target queues, and returns the ids that may be removed
 // from the source queue.
 func (j *moveJob) publish() ([]entry.Range, error) {
-	quorums := queueargs.NewAckQuorums(j.Layout.PresentReplicas(), j.AckQuorum)
-	p := republish.New(republish.Config{Gateways: j.Gateways, Window: maxBatch, Quorums: &quorums})
-	if err := j.addLetters(p); err != nil {
-		return nil, err
+	err := j.send(j.claimed)
+	for try := 0; errors.Is(err, republish.ErrMoved) && try < maxFollows; try++ {
+		err = j.sendRest()
 	}
-	err := p.Flush(j.Context) // Submissions have their own timeout.
 	if j.Context.Err() != nil {
 		return nil, errStops
 	}
@@ -94,6 +93,31 @@ func (j *moveJob) publish() ([]entry.Range, error) {
 		removable, err = append(removable, arrived...), errors.Join(err, arriveErr)
 	}
 	return idRanges(removable), err
+}
+
+// send enqueues some of the claimed messages, and records their arrivals.
+func (j *moveJob) send(ids []entry.Range) error {
+	quorums := queueargs.NewAckQuorums(j.Layout.PresentReplicas(), j.AckQuorum)
+	p := republish.New(republish.Config{Gateways: j.Gateways, Window: maxBatch, Quorums: &quorums})
+	if err := j.addLetters(p, ids); err != nil {
+		return err
+	}
+	return p.Flush(j.Context) // Submissions have their own timeout.
+}
+
+// sendRest sends the messages without an arrival again, after a target queue has changed its group.
+func (j *moveJob) sendRest() error {
+	var arrived []entry.MessageID
+	for _, arrivals := range j.arrivals {
+		for _, a := range arrivals {
+			arrived = append(arrived, a.id)
+		}
+	}
+	if j.to != nil {
+		j.to = cmp.Or(j.Metadata.QueueByID(j.to.ID), j.to)
+	}
+	j.homeless, j.next = 0, 0 // addLetters finds them again.
+	return j.send(without(j.claimed, idRanges(arrived)))
 }
 
 // arrived counts the results of one target queue, and returns the ids that may be removed from the
@@ -156,9 +180,9 @@ func diesAgain(q *topology.Queue) bool {
 	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
 }
 
-// addLetters reads the claimed messages and adds them to p.
-func (j *moveJob) addLetters(p *republish.Publisher) error {
-	found, err := j.group.Deaths.Messages(j.Context, j.from.ID, j.claimed)
+// addLetters reads claimed messages and adds them to p.
+func (j *moveJob) addLetters(p *republish.Publisher, ids []entry.Range) error {
+	found, err := j.group.Deaths.Messages(j.Context, j.from.ID, ids)
 	if err != nil {
 		return err
 	}

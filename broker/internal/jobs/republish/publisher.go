@@ -19,6 +19,10 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
+// ErrMoved is returned if a queue has changed its group, and has therefore not got a message with a producer's
+// sequence number. The job may add the message again, with the queue's present record.
+var ErrMoved = errors.New("a target queue is moving to another group: try again")
+
 // Config holds the settings of a Publisher.
 type Config struct {
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
@@ -170,7 +174,7 @@ func (b *batch) report() (err error) {
 			result.Code = queue.NoQueue
 		}
 		if code := result.Code; code == queue.Relocating {
-			err = errors.New("a target queue is moving to another group: try again")
+			err = ErrMoved
 		} else if code != queue.OK && code != queue.Full && code != queue.NoQueue {
 			err = fmt.Errorf("the result %q doesn't say whether a message was stored", code)
 		} else if onResult != nil {
