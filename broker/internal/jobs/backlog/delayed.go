@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 	"strconv"
 	"strings"
 
@@ -17,8 +18,8 @@ import (
 
 var errUndecided = errors.New("the queue's group has not answered in time: the request may still take effect")
 
-// A queue numbers its delayed messages anew when it changes its group or is declared again. An id from
-// before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
+// A queue numbers its delayed messages anew when it is declared again, or changes its group below topology.MoveLevel.
+// An id from before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
 //
 // The repair of an interrupted deletion also numbers them anew, but keeps the queue's record. So the tag includes the
 // topology's repair epoch, which rises with each repair.
@@ -28,7 +29,12 @@ func tagOf(q *topology.Queue, repairEpoch uint64) string {
 
 // currentTag returns the tag that the ids of q's delayed messages have now.
 func (s *Store) currentTag(q *topology.Queue) (tag string) {
-	s.Metadata.View(func(state *topology.State) { tag = tagOf(q, state.RepairFence().Epoch()) })
+	s.Metadata.View(func(state *topology.State) {
+		if state.FormatLevel() >= topology.MoveLevel { // A move keeps the ids.
+			q = &topology.Queue{ID: q.ID, Arrival: math.MaxUint64}
+		}
+		tag = tagOf(q, state.RepairFence().Epoch())
+	})
 	return tag
 }
 
