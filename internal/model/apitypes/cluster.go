@@ -184,6 +184,9 @@ type Relocation struct {
 // ErrStillCopying says that a queue's move has outlasted its request, and goes on.
 var ErrStillCopying = errors.New("the queue's messages are still being copied")
 
+// ErrElsewhere says that a request has done nothing, because its queue is changing its group or its leader.
+var ErrElsewhere = errors.New("the queue is changing its group or its leader: try again")
+
 // Opening is the request of POST /api/cluster/open, which lets other brokers join a standalone
 // broker. The response repeats the request without the secret.
 type Opening struct {

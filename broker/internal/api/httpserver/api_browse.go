@@ -181,18 +181,21 @@ func (s *backlogHandlers) messageRoutes(withLimits bool) []route {
 	limitedBy := func(in *limiter, method string, h handler) map[string]handler {
 		return map[string]handler{method: limited(in, h)}
 	}
+	atLeader := func(in *limiter, method string, h handler) map[string]handler {
+		return limitedBy(in, method, followingQueue(h))
+	}
 	return []route{
-		{"queues/*/*/messages", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browse)},
-		{"queues/*/*/messages/retry", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
-		{"queues/*/*/messages/move", managing, limitedBy(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
-		{"queues/*/*/delayed", managing, limitedBy(s.limiters.browses, http.MethodGet, s.browseDelayed)},
-		{"queues/*/*/delayed/cancel", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(true))},
-		{"queues/*/*/delayed/release", managing, limitedBy(s.limiters.moves, http.MethodPost, s.endDelays(false))},
+		{"queues/*/*/messages", managing, atLeader(s.limiters.browses, http.MethodGet, s.browse)},
+		{"queues/*/*/messages/retry", managing, atLeader(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
+		{"queues/*/*/messages/move", managing, atLeader(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
+		{"queues/*/*/delayed", managing, atLeader(s.limiters.browses, http.MethodGet, s.browseDelayed)},
+		{"queues/*/*/delayed/cancel", managing, atLeader(s.limiters.moves, http.MethodPost, s.endDelays(true))},
+		{"queues/*/*/delayed/release", managing, atLeader(s.limiters.moves, http.MethodPost, s.endDelays(false))},
 		{"moves", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
 		{"moves/*", managing, limitedBy(s.limiters.reads, http.MethodGet, s.moves)},
 		{"moves/*/*", managing, map[string]handler{
 			http.MethodGet:    limited(s.limiters.reads, s.move),
-			http.MethodPut:    limited(s.limiters.moves, s.startMove),
+			http.MethodPut:    limited(s.limiters.moves, followingQueue(s.startMove)),
 			http.MethodDelete: s.stopMove,
 		}},
 	}

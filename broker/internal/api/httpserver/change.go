@@ -126,6 +126,8 @@ func writeFailure(w http.ResponseWriter, err error) {
 		writeErrorOfKind(w, http.StatusBadRequest, "bad_request", err.Error(), kind)
 	case errors.Is(err, apitypes.ErrRefused):
 		writeErrorOfKind(w, http.StatusConflict, "refused", err.Error(), kind)
+	case errors.Is(err, apitypes.ErrElsewhere):
+		writeErrorOfKind(w, http.StatusServiceUnavailable, elsewhere, err.Error(), kind)
 	default:
 		writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", err.Error(), kind)
 	}

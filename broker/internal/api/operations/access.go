@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -38,10 +39,12 @@ func (a *queueAccess) readable(ctx context.Context, user *login.Identity, vhost,
 
 // messagesError replaces an error that is caused by a change of leader or group with a clearer error.
 func (a *queueAccess) messagesError(err error) error {
-	if errors.Is(err, backlog.ErrNotHere) || errors.Is(err, raftgroup.ErrNotLeader) {
+	switch {
+	case errors.Is(err, backlog.ErrNotHere) || errors.Is(err, gateway.ErrMoved):
+		return cmp.Or(a.life.Partitioned(), apitypes.ErrElsewhere)
+	case errors.Is(err, raftgroup.ErrNotLeader): // The request may have taken effect.
 		return cmp.Or(a.life.Partitioned(), errors.New("another broker has become the queue's leader: try again"))
-	}
-	if errors.Is(err, queuegroup.ErrInTransit) {
+	case errors.Is(err, queuegroup.ErrInTransit):
 		return apitypes.Refused("%w", err)
 	}
 	return err

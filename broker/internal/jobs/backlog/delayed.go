@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -66,7 +67,7 @@ func checkTag(current, tag string, byID bool) error {
 
 // EndDelays cancels or releases the next batch of the selected delayed messages.
 func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error) {
-	g := s.Groups.Get(q.Group)
+	g := s.ledGroup(q)
 	switch {
 	case q.Exclusive:
 		return apitypes.DelaysEnded{}, errExclusive
@@ -86,7 +87,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	result, err := g.Delays.End(ctx, q.ID, cancel, idRanges(ids))
 	done.Messages = result.N
 	if err == nil && result.Code != queue.OK {
-		err = apitypes.Refused("the queue is changing its group, or was deleted: try again")
+		err = gateway.ErrMoved // If the queue was deleted instead, the next attempt says so.
 	}
 	return done, err
 }

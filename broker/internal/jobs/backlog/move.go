@@ -121,7 +121,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 		err := apitypes.Refused("queue '%s' is a stream, which keeps its messages: copy them with a shovel", move.From)
 		return nil, apitypes.WithKind(amqp.KindIsStream, err)
 	}
-	if j.group = s.Groups.Get(j.from.Group); j.group == nil {
+	if j.group = s.ledGroup(j.from); j.group == nil {
 		return nil, ErrNotHere
 	}
 	return j, nil

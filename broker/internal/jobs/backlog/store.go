@@ -134,10 +134,24 @@ func clone(c *entry.Content, bytes int) entry.Content {
 	return entry.Content{Exchange: own(c.Exchange), RoutingKey: own(c.RoutingKey), Properties: own(c.Properties), Body: own(c.Body[:min(len(c.Body), bytes)])}
 }
 
+// ledGroup returns a queue's group, or nil unless this broker leads it.
+func (s *Store) ledGroup(q *topology.Queue) *queuegroup.Group {
+	if to := s.Gateways.Get(q.Group); to == nil || !to.IsLocal() {
+		return nil
+	}
+	return s.Groups.Get(q.Group)
+}
+
+// hasMoved reports whether a queue has left the group that its record names. That group may have dropped the bodies.
+func (s *Store) hasMoved(q *topology.Queue) bool {
+	now := s.Metadata.QueueByID(q.ID)
+	return now != nil && now.Group != q.Group
+}
+
 // each calls fn for the selected messages until fn returns false or partTime has passed. A
 // message's content is valid only during the call. For byID, see queuegroup.Operator.Browse.
 func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, byID bool, fn func(*queue.Browsed, *entry.Content) bool) (part Part, err error) {
-	g := s.Groups.Get(q.Group)
+	g := s.ledGroup(q)
 	if g == nil {
 		return part, ErrNotHere
 	}
@@ -160,10 +174,12 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 			part.Next = m.ID
 			part.Looked++
 			content, err := reader.Content(q.Group, m.Ref)
-			if errors.Is(err, log.ErrNotFound) {
+			switch {
+			case errors.Is(err, log.ErrNotFound) && s.hasMoved(q):
+				return part, gateway.ErrMoved
+			case errors.Is(err, log.ErrNotFound):
 				continue // The message has left the queue meanwhile.
-			}
-			if err != nil {
+			case err != nil:
 				return part, err
 			}
 			content = queue.Annotated(content, m.Annotations)

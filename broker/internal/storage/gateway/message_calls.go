@@ -24,7 +24,7 @@ var (
 	ErrDeadLettering = errors.New("broker: the queue has pending dead letters")
 	// ErrNoMessage answers a MsgGet for an empty queue, and a MsgFetch for a message that is gone.
 	ErrNoMessage = errors.New("broker: no such message")
-	// ErrMoved answers a call for a frozen queue. The Client repeats the call, so no caller sees this error: see Moves.
+	// ErrMoved answers a call for a frozen queue. The Client repeats the call, so its caller never sees this error: see Moves.
 	ErrMoved = errors.New("broker: the queue is changing its group")
 )
 

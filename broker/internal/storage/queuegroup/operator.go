@@ -13,7 +13,8 @@ import (
 
 // Operator owns the requests with which an operator lists a queue's messages, or reserves some of them, for example
 // to move them. Package backlog makes those requests. Any goroutine may call its methods. They fail with
-// raftgroup.ErrNotLeader (if another broker leads), raftgroup.ErrStopping or context.Cause(ctx).
+// raftgroup.ErrNotLeader (if another broker leads), gateway.ErrMoved (if the queue is leaving the group, or has left
+// it), raftgroup.ErrStopping or context.Cause(ctx).
 type Operator struct {
 	replica     *replica.Replica
 	early       *earlyEntries
@@ -31,7 +32,7 @@ func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.Mess
 		list = append(list, m)
 		return len(list) < limit
 	}
-	err = o.read(ctx, func() error {
+	err = o.readQueue(ctx, q, func() error {
 		if byID {
 			o.replica.Dispatcher.Browse(q, after+1, add)
 		} else {
@@ -48,7 +49,7 @@ func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.Mess
 func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
 	list []queue.Browsed, last entry.MessageID, err error,
 ) {
-	err = o.read(ctx, func() error {
+	err = o.readQueue(ctx, q, func() error {
 		if o.relocations.carriesDelayed(q) {
 			return ErrInTransit
 		}
@@ -74,7 +75,7 @@ func toWallClock(due, ahead int64) int64 {
 
 // Last returns the highest message id that a queue has assigned.
 func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.MessageID, err error) {
-	err = o.read(ctx, func() error {
+	err = o.readQueue(ctx, q, func() error {
 		if info, ok := o.replica.State.Queue(q); ok {
 			last = info.Last
 			// The queue numbers the messages of each priority separately. Lower holds its other priorities.
@@ -92,8 +93,8 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 // caller may settle them instead of calling Unclaim.
 func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = o.change(ctx, func() error {
-		if o.leaving[q] || o.relocations.isSealed(q) {
-			return errSealed
+		if o.leaving[q] || !o.serves(q) {
+			return gateway.ErrMoved
 		}
 		claimed, term = o.replica.Dispatcher.Claim(q, ranges), o.replica.Loop.Term()
 		return nil
@@ -108,6 +109,21 @@ func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
 		if o.replica.Dispatcher != nil && o.replica.Loop.Term() == term {
 			o.replica.Dispatcher.Unclaim(q, ranges)
 		}
+	})
+}
+
+// serves reports whether this group answers for a queue, or no group does.
+func (o *Operator) serves(q entry.QueueID) bool {
+	return !o.relocations.isSealed(q) && !o.relocations.isElsewhere(q)
+}
+
+// readQueue is like read, but fails unless this group answers for the queue.
+func (o *Operator) readQueue(ctx context.Context, q entry.QueueID, f func() error) error {
+	return o.read(ctx, func() error {
+		if !o.serves(q) {
+			return gateway.ErrMoved
+		}
+		return f()
 	})
 }
 
