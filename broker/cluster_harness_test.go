@@ -18,7 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // testCluster adds fault injection and checks that need access to a broker's internals.
@@ -160,25 +160,20 @@ func (c *testCluster) changeMembers(by string, change func(*memberlist.Members))
 	bt.Must(c.T, err)
 }
 
-// moveQueue asks the given broker to relocate a queue, and waits until the former
-// group has dropped the queue.
+// moveQueue asks the given broker to move a queue, and waits until the move has ended. A busy machine can make a move
+// give up, so moveQueue then asks again.
 func (c *testCluster) moveQueue(by, name string, to entry.GroupID) {
 	c.T.Helper()
 	b := c.Brokers[by]
 	q := b.Metadata().Queue("/", name)
-	timedOut := false
-	c.Eventually("the brokers to pause their publishes", func() bool {
-		moved, err := b.Metadata().Relocator.RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
-		// A relocation gives up after two seconds, which a busy machine can exceed. Its last step or its
-		// undoing may then still be pending.
-		timedOut = timedOut || errors.Is(err, context.DeadlineExceeded)
-		if errors.Is(err, grouping.ErrNotNow) || errors.Is(err, context.DeadlineExceeded) || (timedOut && err == nil && len(moved) == 0) {
-			return b.Metadata().Queue("/", name).Group == to
+	wait.Until(c.T, fmt.Sprint("the queue to move to group ", to), func() error {
+		_, err := b.Metadata().Relocator.RelocateQueues(c.T.Context(), []entry.QueueID{q.ID}, to)
+		if err != nil && !errors.Is(err, grouping.ErrNotNow) && !errors.Is(err, context.DeadlineExceeded) {
+			c.T.Fatalf("moving queue %s from group %d to group %d failed: %v", name, q.Group, to, err)
 		}
-		if err != nil || len(moved) != 1 {
-			c.T.Fatalf("relocating queue %s from group %d to group %d failed: %v", name, q.Group, to, err)
+		if now := b.Metadata().Queue("/", name); now.Group != to {
+			return fmt.Errorf("it is in group %d (%v)", now.Group, err)
 		}
-		return true
+		return nil
 	})
-	c.Eventually(fmt.Sprint("the queue to finish relocating to group ", to), func() bool { return b.Metadata().Queue("/", name).Home() == topology.Home{Group: to} })
 }

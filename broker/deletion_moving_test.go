@@ -1,6 +1,8 @@
 package broker_test
 
 import (
+	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
@@ -10,7 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// The deletion waits for a dead letter, so it reaches the former group after the seal.
+// The deletion waits for a dead letter, so it is still pending when the queue moves.
 func TestAConditionalDeletionFollowsItsQueue(t *testing.T) {
 	t.Parallel()
 	b := startFormedCluster(t, 1, bt.Standalone, func(c *broker.Config) { c.Groups = 3 }).Brokers["b1"]
@@ -45,5 +47,27 @@ func TestAConditionalDeletionFollowsItsQueue(t *testing.T) {
 	bt.Receive[*amqp.QueueDeleteOk](deleter, 1)
 	if b.Metadata().Queue("/", "q") != nil {
 		t.Error("the queue is still registered after its deletion")
+	}
+}
+
+func TestAQueueThatIsDeletedDuringItsMoveLeavesNothing(t *testing.T) {
+	t.Parallel()
+	_, b := startWithGroups(t, 2)
+	stops, client := stopMovesOf(b), bt.NewClient(t, b)
+	for _, step := range moveSteps {
+		t.Logf("deleting at the step %s", step.name)
+		client.Declare("q", nil)
+		client.ExpectEmpty("q")
+		client.PublishConfirmed("q", bt.Texts("a b")...)
+		q := b.Metadata().Queue("/", "q")
+		deleted := stops.stopAt(t, b, "q", 3-q.Group, step).during(t, func() (int, string) {
+			n, err := client.QueueDelete("q", false, false, false)
+			return http.StatusOK, fmt.Sprint(n, err)
+		})
+		if deleted != "2 <nil>" || bt.HasQueue(t, b, "q") {
+			t.Fatalf("the deletion returns %s, want 2 messages, and no queue afterwards", deleted)
+		}
+		awaitDropped(t, b, 1, q.ID)
+		awaitDropped(t, b, 2, q.ID)
 	}
 }

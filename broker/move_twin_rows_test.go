@@ -76,7 +76,7 @@ var twinRows = []twinRow{
 	{"delayed retry", amqp091.Table{"x-delayed-retry-type": "all", "x-delayed-retry-min": 50}, "publish a; A consume 1; A next 1; A return a", "A next 1; A return a", "A next 1; A ack a; await 0 0"},
 	{"deduplication", amqp091.Table{"x-message-deduplication": true}, "publish a,x-deduplication-header=1 b,x-deduplication-header=2; take", "publish c,x-deduplication-header=2 d,x-deduplication-header=1", "publish e,x-deduplication-header=1"},
 	{"deduplication with a window", amqp091.Table{"x-message-deduplication": true, "x-cache-size": 9}, "publish a,x-deduplication-header=1; take", "publish b,x-deduplication-header=1 c,x-deduplication-header=2", "publish d,x-deduplication-header=1 e,x-deduplication-header=2"},
-	{"order by key, get", byKey, "publish a,key=1 b,key=2 c,key=1; A get", "B get; B get", "A ack a; A get"},
+	{"order by key, get", byKey, "publish a,key=1 b,key=2 c,key=1; A get", "B get; B get", "B get; A get"},
 	{"order by key, consume", byKey, "publish a,key=1 b,key=1; A consume 1; A next 1; B consume 1", "publish c,key=2; B next 1", "B ack c; publish d,key=3; B next 1; A ack a; A next 1"},
 	{"single active consumer", singleAlive, "A consume 0; B consume 0; publish a; A next 1", "publish b; A next 1", "publish c; A next 1; A close; B next 3"},
 	{"single active consumer leaves", singleAlive, "A consume 0; B consume 0; C consume 0; publish a; A next 1", "A close; B next 1", "publish b; B next 1"},

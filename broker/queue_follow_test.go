@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -67,10 +68,23 @@ func (c *twoGroups) ready() uint64 {
 	return uint64(bt.Call[*amqp.QueueDeclareOk](c.watcher, &amqp.QueueDeclare{Queue: "q", Passive: true}).MessageCount)
 }
 
-// finish waits until the queue's former group has dropped the queue.
+// finish waits until only one group has the queue.
 func (c *twoGroups) finish() {
 	c.T.Helper()
-	wait.For(c.T, "the relocation to finish", func() bool { return c.broker.Metadata().Queue("/", "q").Home().IsSettled() })
+	q := c.broker.Metadata().Queue("/", "q")
+	awaitDropped(c.T, c.broker, 3-q.Group, q.ID)
+}
+
+// awaitDropped waits until a group has neither a queue nor copies of its contents.
+func awaitDropped(t testing.TB, b *broker.Broker, id entry.GroupID, q entry.QueueID) {
+	t.Helper()
+	g := b.Groups().Get(id)
+	wait.For(t, fmt.Sprintf("group %d to drop the queue", id), func() bool {
+		return bt.ValueOf[bool](t)(raftgroup.Ask(t.Context(), g.Loop(), func() bool {
+			_, isThere := g.State().Queue(q)
+			return !isThere && g.State().Copies()[q] == 0
+		}))
+	})
 }
 
 func TestATransactionFollowsItsQueue(t *testing.T) {
@@ -150,7 +164,7 @@ func TestRequeuedMessagesKeepPositionAfterRelocation(t *testing.T) {
 		}
 	}
 	c.move()
-	consumer.Send(1, &amqp.BasicAck{DeliveryTag: 1}, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
+	consumer.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true}, &amqp.BasicAck{DeliveryTag: 1})
 	var got []string
 	for range 5 {
 		d, body := consumer.Delivery()
@@ -163,15 +177,14 @@ func TestRequeuedMessagesKeepPositionAfterRelocation(t *testing.T) {
 			break
 		}
 	}
-	slices.Sort(got)
 	if !slices.Equal(got, []string{"1", "3", "4", "5"}) {
 		t.Errorf(bt.BrokenPromise+"got the messages %v, want 1 3 4 5", got)
 	}
-	if c.ready() != 0 || c.broker.Metadata().Queue("/", "q").Home().IsSettled() {
-		t.Error("the former group dropped the queue while a client still holds one of its messages")
-	}
-	consumer.Send(1, &amqp.BasicAck{DeliveryTag: 3})
 	c.finish()
+	consumer.Send(1, &amqp.BasicNack{DeliveryTag: 3, Requeue: true})
+	if d, body := consumer.Delivery(); body != "2" || !d.Redelivered {
+		t.Errorf(bt.BrokenPromise+"got %+v with body %s, want message 2 again, which the former group has dropped", d, body)
+	}
 }
 
 func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
@@ -191,8 +204,7 @@ func TestRelocatedMessagesKeepTheirPriorityAndTTL(t *testing.T) {
 	bt.OpenChannelRaw(t, c.address).ExpectQueue("q", "3", "2", "1", "0")
 }
 
-// While a queue is being relocated, counting, purging and deleting cover both its former and its new group.
-func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
+func TestCountPurgeAndDeleteCoverTheMessagesFromBeforeAMove(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
 	reader := bt.OpenChannelRaw(t, c.address)
@@ -206,14 +218,13 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	c.ExpectAck(5)
 	wait.For(c.T, "3 ready messages", func() bool { return c.ready() == 3 })
 	view := c.broker.Source()
-	wait.For(c.T, "3 ready and 2 unacked messages in the HTTP API", func() bool { // Messages in transit count as unacked.
+	wait.For(c.T, "3 ready and 2 unacked messages in the HTTP API", func() bool {
 		q, _, err := view.Queue("/", "q")
 		return err == nil && q.Ready == 3 && q.Unacked == 2
 	})
 	if ok := bt.Call[*amqp.QueuePurgeOk](c.Raw, &amqp.QueuePurge{Queue: "q"}); ok.MessageCount != 3 {
 		t.Errorf("%d messages were purged, want 3", ok.MessageCount)
 	}
-	// The first message stays unacked, which keeps the queue in its former group.
 	reader.Send(1, &amqp.BasicNack{DeliveryTag: 2, Requeue: true})
 	wait.For(c.T, "the requeued message to reach its new group", func() bool {
 		q := c.broker.Metadata().Queue("/", "q")
@@ -234,7 +245,7 @@ func TestCountPurgeAndDeleteCoverBothGroups(t *testing.T) {
 	}
 }
 
-func TestARestoreFindsTheMessagesInAQueuesFormerGroup(t *testing.T) {
+func TestARestoreFindsTheUnackedMessagesOfAMovedQueue(t *testing.T) {
 	t.Parallel()
 	c := startTwoGroups(t, nil)
 	c.Publish("", "q", "unacked")

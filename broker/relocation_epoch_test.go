@@ -16,45 +16,43 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// pausedMover takes the steps of a relocation by hand, so that a test can pause it between any two.
+// pausedMover takes the steps of a move by hand, so that a test can pause it between any two. The broker's own mover
+// has copied the contents, and waits meanwhile.
 type pausedMover struct {
 	t        *testing.T
 	b        *broker.Broker
+	copying  uint64 // the epoch of the copying
 	held     *topology.Queue
-	takeOver []byte
+	handOver []byte
 }
 
-// holdQueue returns a mover that holds and has sealed a queue. The other group does not have the queue yet.
+// holdQueue returns a mover that holds and has frozen a queue. The other group does not have the queue yet.
+// REQUIRES: the queue's move waits at stepCopied.
 func holdQueue(t *testing.T, b *broker.Broker, name string) *pausedMover {
-	m := &pausedMover{t: t, b: b}
 	q := b.Metadata().Queue("/", name)
-	held := topology.Home{Group: q.Group, Next: 3 - q.Group}
-	_, err := b.Metadata().Change(t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), held))
-	bt.Must(t, err)
+	m := &pausedMover{t: t, b: b, copying: q.Epoch}
+	m.change(holdOp(q), topology.OK)
 	m.held = b.Metadata().Queue("/", name)
-	m.submit(q.Group, queue.AppendSeal(nil, q.ID, m.held.Epoch))
+	if !b.Metadata().Relocator.AwaitFlushed(t.Context(), m.held.Epoch) {
+		t.Fatal("the broker has not flushed its requests")
+	}
+	m.submit(q.Group, queue.AppendFreeze(nil, q.ID, m.held.Epoch))
+	m.handOver = bt.ValueOf[[]byte](t)(b.Groups().Get(q.Group).Moves.HandOver(t.Context(), q.ID, m.held.Epoch, m.copying))
 	return m
 }
 
-// handOver makes the other group take the queue over.
-func (m *pausedMover) handOver() { m.submit(m.held.Next, m.takeOver) }
+// sendState gives the queue to the other group.
+func (m *pausedMover) sendState() { m.submit(m.held.Next, m.handOver) }
 
-// switchGroups sends the queue's clients to the other group.
-func (m *pausedMover) switchGroups() {
-	q := m.held
-	there := topology.Home{Group: q.Next, Former: q.Group}
-	_, err := m.b.Metadata().Change(m.t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), there))
-	bt.Must(m.t, err)
-}
+// switchGroups sends the queue's clients to the other group, whose leader then ends the move.
+func (m *pausedMover) switchGroups() { m.change(handOverOp(m.held), topology.OK) }
 
-// storedMessages counts the queue's messages in both groups.
-func (m *pausedMover) storedMessages() (n uint64) {
-	for _, g := range []entry.GroupID{m.held.Group, m.held.Next} {
-		counts, err := m.b.Gateways().Get(g).Requests.CountNow(m.t.Context(), []entry.QueueID{m.held.ID})
-		bt.Must(m.t, err)
-		n += counts[0].Messages()
+func (m *pausedMover) change(op []byte, want topology.Code) {
+	m.t.Helper()
+	results, err := m.b.Metadata().Change(m.t.Context(), op)
+	if err != nil || len(results) != 1 || results[0].Code != want {
+		m.t.Fatalf("a step gets %+v and %v, want the code %v", results, err, want)
 	}
-	return n
 }
 
 func (m *pausedMover) submit(g entry.GroupID, ops []byte) {
@@ -62,21 +60,23 @@ func (m *pausedMover) submit(g entry.GroupID, ops []byte) {
 	bt.Must(m.t, err)
 }
 
-// resume submits every step that the mover or its carrier could still take.
+// resume submits every step that the mover could still take.
 func (m *pausedMover) resume() {
-	q, there := m.held, topology.Home{Group: m.held.Next, Former: m.held.Group}
-	m.submit(q.Group, queue.AppendSeal(nil, q.ID, q.Epoch))
-	m.handOver()
-	for _, step := range [][2]topology.Home{{q.Home(), there}, {q.Home(), q.Home()}, {there, {Group: q.Next}}} {
-		results, err := m.b.Metadata().Change(m.t.Context(), topology.AppendRelocationStep(nil, q.ID, q.Epoch, step[0], step[1]))
-		if err != nil || len(results) != 1 || results[0].Code != topology.Missing {
-			m.t.Errorf("the late step from %v to %v gets %+v and %v, want Missing", step[0], step[1], results, err)
-		}
-	}
+	m.t.Helper()
+	q := m.held
+	m.submit(q.Group, queue.AppendFreeze(nil, q.ID, q.Epoch))
+	content := append(entry.AppendContentHead(nil, nil, nil, []byte{0, 0}), "late"...)
+	m.submit(q.Next, append(queue.AppendCopy(nil, q.ID, m.copying, 3, len(content)), content...))
+	m.sendState()
+	m.change(handOverOp(q), topology.Missing)
+	m.change(endOp(q), topology.Missing)
+	m.change(topology.AppendRelocationStep(nil, q.ID, q.Epoch, q.Home(), q.Home()), topology.Missing)
+	m.change(topology.AppendSetMove(nil, q.ID, m.copying, topology.Move{Failure: "late"}), topology.Missing)
+	m.submit(q.Group, queue.AppendUnseal(nil, q.ID, q.Epoch))
 	for _, g := range []entry.GroupID{q.Group, q.Next} {
 		m.submit(g, queue.AppendVacate(nil, q.ID, q.Epoch))
-		m.submit(g, queue.AppendDepart(queue.AppendInEpoch(nil, q.ID, q.Epoch), q.ID, 0))
 	}
+	m.submit(q.Next, queue.AppendVacate(nil, q.ID, m.copying))
 }
 
 func startWithGroups(t *testing.T, groups int) (*testCluster, *broker.Broker) {
@@ -94,25 +94,28 @@ func TestAPausedMoverLosesNothingWhenItResumes(t *testing.T) {
 	client := bt.NewClient(t, b)
 	client.Declare("q", nil)
 	client.PublishConfirmed("q", bt.Texts("a b")...)
+	q, stops := b.Metadata().Queue("/", "q"), stopMovesOf(b)
+	firstCopy := stops.stopAt(t, b, "q", 3-q.Group, stepCopied)
 	first := holdQueue(t, b, "q")
-	first.handOver()
-	// This publish waits until the topology's leader has cancelled the hold. A sealed queue would refuse it.
+	first.sendState()
+	// This publish waits until the topology's leader has cancelled the hold. A frozen queue would refuse it.
 	client.PublishConfirmed("q", amqp091.Publishing{Body: []byte("c"), Headers: amqp091.Table{"x-producer": "p", "x-producer-sequence": int64(1)}})
 	first.resume()
 
+	// The broker's own mover finds its epoch outdated, and copies again.
+	secondCopy := stops.expect(t, q.ID, stepCopied)
+	firstCopy.resume()
+	secondCopy.awaitStep(t)
+	first.resume()
 	second := holdQueue(t, b, "q")
 	first.resume()
-	// If the late switch had succeeded, the messages would now go to the replica that the second mover replaces.
-	c.Eventually("no messages to be on their way", func() bool { return b.Metadata().Queue("/", "q").Former == 0 })
-	second.handOver()
-	if n := second.storedMessages(); n != 3 {
-		t.Fatalf(bt.BrokenPromise+"after the second handover the groups have %d messages, want 3", n)
-	}
+	second.sendState()
 	first.resume()
 	second.switchGroups()
 	client.PublishConfirmed("q", bt.Texts("d")...)
 	first.resume()
-	c.Eventually("the relocation to end", func() bool { return b.Metadata().Queue("/", "q").Home().IsSettled() })
+	secondCopy.resume()
+	firstCopy.finish(t)
 
 	c.moveQueue("b1", "q", 3-b.Metadata().Queue("/", "q").Group)
 	first.resume()
@@ -120,8 +123,8 @@ func TestAPausedMoverLosesNothingWhenItResumes(t *testing.T) {
 	client.ExpectQueue("q", "a b c d")
 }
 
-// A closing connection can't wait for the switch. The former group must not store its publish, because the
-// new group has already taken the producers' records, and would not recognize the retry.
+// The former group must not store the last publish of a closing connection. The new group has already taken the
+// producers' records, and would not recognize the retry.
 func TestAProducerThatIsClosedDuringAMoveIsNotDuplicated(t *testing.T) {
 	t.Parallel()
 	c, b := startWithGroups(t, 2)
@@ -133,18 +136,16 @@ func TestAProducerThatIsClosedDuringAMoveIsNotDuplicated(t *testing.T) {
 	last := len(frames) - 1
 	closed.Write(frames[:last])
 
-	mover := holdQueue(t, b, "q")
-	mover.handOver()
+	move := stopMovesOf(b).stopAt(t, b, "q", 3-bt.GroupOf(t, b, "q"), stepFrozen)
 	bt.Request(t, b, bt.Guest, http.MethodDelete, "connections/username/guest", "", http.StatusNoContent)
 	bt.Receive[*amqp.ConnectionClose](closed, 0)
 	closed.Write(frames[last:])
 	closed.Send(0, &amqp.ConnectionCloseOk{})
+	move.finish(t)
 	closed.ExpectEnd()
-	mover.switchGroups()
 
 	again := bt.NewProducer(t, c.Address("b1"), "p")
 	again.PublishSequences("q", 1)
-	c.Eventually("the relocation to end", func() bool { return b.Metadata().Queue("/", "q").Home().IsSettled() })
 	again.ExpectSequences("q", 1)
 }
 

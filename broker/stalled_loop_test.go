@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -113,6 +114,7 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 	if len(moved) > 0 || err == nil {
 		t.Fatalf(bt.BrokenPromise+"the queue has switched groups before all brokers have flushed (error: %v)", err)
 	}
+	testsupport.ExpectText(t, "the reason", err.Error(), "(waiting for "+c.Others(leader)[0]+")")
 	resume()
 	c.moveQueue(leader, "q", other)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// The former group takes the message back from the lost broker, and passes it on. The ack must follow it
-// there. An urgent message keeps the copy in its queue until the client has finished with the first delivery.
+// The new group takes the message back from the lost broker, although the former group has delivered it.
+// An urgent message keeps it in its queue until the client has finished with the first delivery.
 func TestQoS2ComesOnceAfterAMoveAndACut(t *testing.T) {
 	c := startCluster(t, func(c *broker.Config) { c.Groups = 2 })
 	operator := c.at(1).amqp()
@@ -27,7 +27,7 @@ func TestQoS2ComesOnceAfterAMoveAndACut(t *testing.T) {
 	c.Leader(bt.FirstGroup+1, "b3")
 	operator.PublishAll("amq.topic", "t", amqp091.Publishing{Body: []byte("urgent"), Priority: 1, DeliveryMode: amqp091.Persistent})
 	looker := c.at(1).amqp()
-	for range 2 { // Get reads the new group, so the copy has arrived afterwards.
+	for range 2 { // The second message is there only once the group has taken it back.
 		wait.For(t, "a message in the new group", func() bool {
 			_, found, err := looker.Get(queueOf("c"), false)
 			bt.Must(t, err)

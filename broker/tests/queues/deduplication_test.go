@@ -179,10 +179,9 @@ func TestKeysSurviveARelocationARestartAndABackup(t *testing.T) {
 		wait.For(t, "the ack is applied", func() bool { return bt.Queue(t, b, queue).Messages == 1 })
 	}
 	saved := bt.BackupOf(t, b, "")
-	statuses := map[string]int{"held": 409, "window": 200, "behind": 200} // A queue stays while its messages hold keys.
 	for _, queue := range queues {
-		bt.Request(t, b, bt.Guest, "POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, 3-bt.GroupOf(t, b, queue)), statuses[queue])
-		d, _, err := c.Get(queue, false) // This waits until the message has arrived in the new group.
+		bt.Request(t, b, bt.Guest, "POST", "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, 3-bt.GroupOf(t, b, queue)), 200)
+		d, _, err := c.Get(queue, false)
 		bt.Must(t, err)
 		bt.Must(t, d.Nack(false, true))
 	}

@@ -172,11 +172,11 @@ func keysSurviveARelocation(t *testing.T, b *broker.Broker) {
 	bt.Request(t, b, bt.Guest, http.MethodPost, "cluster/move", fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, queue, to), http.StatusOK)
 	wait.For(t, "the queue to change its group", func() bool { return bt.GroupOf(t, b, queue) == to })
 	c.PublishConfirmed(queue, keyed("a3")...)
-	if d, found, err := holder.Get(queue, false); found || err != nil {
-		t.Fatalf("basic.get returns %q and %v during the relocation, want nothing", d.Body, err)
+	if d, _, err := holder.Get(queue, false); string(d.Body) != "a2" {
+		t.Fatalf("basic.get returns %q and %v, want a2, because its channel still has the key", d.Body, err)
 	}
 	bt.Must(t, holder.Close())
-	expectInOrder(t, deliveries, "a1* a2 a3")
+	expectInOrder(t, deliveries, "a1* a2* a3")
 }
 
 // This is the recipe of docs/messaging/ordering.md. It follows RabbitMQ 4.3's page "Consumers", section
