@@ -65,8 +65,11 @@ func (m *Mover) Run(ctx context.Context) {
 			}
 		}
 		waiting, cancel := context.WithTimeout(ctx, leaderCheck)
-		_ = m.Topology.Await(waiting, func(s *topology.State) bool { return s.Applied() != seen }) // The loop checks ctx.
+		err := m.Topology.Await(waiting, func(s *topology.State) bool { return s.Applied() != seen })
 		cancel()
+		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return // The topology's loop may end long before ctx does, as after a failure of the disk.
+		}
 	}
 }
 
