@@ -310,7 +310,11 @@ func (a *Client) receive(path string, answer *http.Response, v any) error {
 	if err != nil {
 		return exit.Errorf(exit.Connect, "", "the response from %s was cut short: %w", a.Host(), err)
 	}
-	switch answer.StatusCode {
+	status := answer.StatusCode
+	if status == http.StatusAccepted && len(text) > 0 { // The body says how far the work has come.
+		status = http.StatusOK
+	}
+	switch status {
 	case http.StatusOK:
 		if err := Decode(text, v); err != nil {
 			return exit.Errorf(exit.Failure, "is that the broker's HTTP API? name it with --api", "%s sent no JSON: %w", a.Host(), err)

@@ -125,7 +125,9 @@ func awaitRelocation(c *cli.Context, move apitypes.Relocation) error {
 			return exit.Errorf(exit.Timeout, "run the command again to go on waiting",
 				"the messages of queue %s are still being copied after %v", move.Queue, waited)
 		}
-		fmt.Fprintf(c.App.ErrWriter, "still copying the messages of queue %s, after %v\n", move.Queue, waited)
+		if !c.Bool("json") {
+			fmt.Fprintf(c.App.ErrWriter, "still copying the messages of queue %s, after %v\n", move.Queue, waited)
+		}
 	}
 }
 
