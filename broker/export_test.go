@@ -25,6 +25,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -67,6 +68,14 @@ func (b *Broker) CheckpointNow()                    { b.checkpointNow() }
 func (b *Broker) BeginClosing() { b.messaging.CloseAll(stopReason) }
 
 func (b *Broker) Tap() *traces.Tap { return &b.tap }
+
+// ReadBody returns the error of reading a message's content from a group's log.
+func (b *Broker) ReadBody(g entry.GroupID, ref entry.Ref) error {
+	reader := b.bodies.Reader(b.life.Context(), new(slots.Slot))
+	defer reader.Release()
+	_, err := reader.Content(g, ref)
+	return err
+}
 
 // AMQPConfig returns the whole configuration of the server of AMQP 0-9-1.
 func (b *Broker) AMQPConfig() amqp091server.Config {
