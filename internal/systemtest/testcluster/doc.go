@@ -25,6 +25,7 @@
 //   - -measure prints how long clients stall (make measure NAME=standstill);
 //   - -catchup prints how clients are affected while a mirror catches up (make measure NAME=catchup);
 //   - -missed compares the rate of a catch-up with the disk's and RabbitMQ's (make measure NAME=catchup-rate);
+//   - -moved compares the move of a long queue with that of the last release (make measure NAME=move);
 //   - -two-sites cuts two federated clusters apart (make suite NAME=two-sites);
 //   - -devices runs MQTT devices with a ledger of their own (make suite NAME=devices);
 //   - -joins adds brokers under load (make suite NAME=members).
