@@ -23,6 +23,8 @@ const (
 	// or one larger submission.
 	submitBytes = 256 << 10
 	maxInFlight = 1 << 20
+	// maxRest bounds the rest after a page: see copier.rests.
+	maxRest = time.Second
 )
 
 // A pass copies the messages that have come since the last pass began. Clients wait for the last one, so the time of
@@ -46,6 +48,10 @@ type copier struct {
 	from   *queuegroup.Group
 	to     *gateway.Client
 	bodies Bodies
+
+	// rests is set during the first pass, which copies the backlog. The copier then works only half of the time, so that
+	// a busy cluster's other queues keep most of their rate. The later passes must be quick.
+	rests bool
 
 	copied   map[entry.MessageID]entry.MessageID // for each range of queue.Moving.IDs, by its first id: the last covered id
 	ops      []byte                              // not submitted yet
@@ -82,7 +88,7 @@ func (p *passes) ended(took time.Duration) (caughtUp bool, err error) {
 // catchUp copies until the rest is small.
 func (c *copier) catchUp(ctx context.Context) error {
 	var all passes
-	for {
+	for c.rests = true; ; c.rests = false {
 		began := time.Now()
 		if err := c.pass(ctx); err != nil {
 			return err
@@ -116,6 +122,7 @@ func (c *copier) pass(ctx context.Context) error {
 
 // copyPage copies the first messages of a range, and returns the id at which the next page begins.
 func (c *copier) copyPage(ctx context.Context, in entry.Range) (next entry.MessageID, err error) {
+	began := time.Now()
 	page, err := c.from.Moves.Messages(ctx, c.queue.ID, in, pageSize)
 	if err != nil {
 		return 0, err
@@ -134,7 +141,10 @@ func (c *copier) copyPage(ctx context.Context, in entry.Range) (next entry.Messa
 	if len(page) < pageSize {
 		return in.Last + 1, nil
 	}
-	return page[len(page)-1].ID + 1, nil
+	if c.rests {
+		err = base.Sleep(ctx, min(time.Since(began), maxRest))
+	}
+	return page[len(page)-1].ID + 1, err
 }
 
 // add appends the op for one message, unless the message has left meanwhile.
