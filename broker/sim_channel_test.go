@@ -3,11 +3,11 @@ package broker
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -18,26 +18,29 @@ type simChannel struct {
 	name      string
 	id        queue.ChannelID
 	consumers []*simConsumer
-	receivers map[entry.GroupID]*gateway.Receiver
+	receiver  gateway.Receiver
+	gateways  map[entry.QueueID]*gateway.Client
+	used      map[entry.GroupID]bool // the groups in which the channel must be closed
 	unwritten []simDelivery
 	writing   bool
 	calls     int
+	closing   int // the groups that have yet to confirm the channel's end
 	settling  int
 	unacked   int
 	drains    bool
 	closed    bool
 	order     map[string]uint64 // the last message number seen, by consumer, queue and publisher
-	// first maps a consumer's id to the id that the consumer had before its queue moved.
-	first    map[queue.ConsumerID]queue.ConsumerID
-	timeouts *simTimeouts // nil unless the plan has a consumer timeout
+	timeouts  *simTimeouts      // nil unless the plan has a consumer timeout
 }
 
 // simDelivery is a delivery on its way to a client.
 type simDelivery struct {
 	queue.Delivery
-	group entry.GroupID
+	via   *gateway.Client // the channel's gateway for the queue
+	group entry.GroupID   // the group that has sent the delivery
 	term  uint64
 	round uint32
+	body  *simBody
 }
 
 // ownership checks whether a delivery still belongs to the client, as a connection's writer does
@@ -47,7 +50,7 @@ func (ch *simChannel) ownership(d *simDelivery) gateway.Ownership {
 	if d.round == now {
 		return gateway.Owned
 	}
-	v := d.gateway(ch).OwnershipOf(gateway.OwnershipKey{Channel: ch.id, Queue: d.Queue}, d.Message, d.round, now)
+	v := d.via.OwnershipOf(gateway.OwnershipKey{Channel: ch.id, Queue: d.Queue}, d.Message, d.round, now)
 	if v == gateway.Reassigned {
 		ch.p.s.counts.overtaken++
 		ch.p.s.tell("%s drops %d/%d", ch, d.Queue, d.Message)
@@ -55,20 +58,19 @@ func (ch *simChannel) ownership(d *simDelivery) gateway.Ownership {
 	return v
 }
 
-// gateway returns the gateway that the delivery came from.
-func (d *simDelivery) gateway(ch *simChannel) *gateway.Client {
-	return ch.p.broker.gateways.Get(d.group)
-}
-
-func (d *simDelivery) place() simPlace { return simPlace{d.Queue, d.group} }
-
 type simConsumer struct {
 	queue.Consumer
-	onAttached                  func()
-	former                      []queue.ConsumerID // the consumer's ids in groups that it has not left yet
-	group                       entry.GroupID
 	attached, leaves, cancelled bool // the field leaves is true once a cancel was requested
-	follows                     bool // the consumer is following its queue to the next group
+}
+
+// gateway returns the channel's gateway for a queue. Like a connection, the channel looks it up only once, and leaves
+// it to the gateways to follow the queue's moves.
+func (ch *simChannel) gateway(q entry.QueueID) *gateway.Client {
+	if ch.gateways[q] == nil {
+		ch.gateways[q] = ch.p.broker.gateways.Get(ch.p.where(q).Group)
+		ch.used[ch.gateways[q].Group] = true
+	}
+	return ch.gateways[q]
 }
 
 func (ch *simChannel) String() string { return ch.name + "@" + ch.p.of.name }
@@ -82,6 +84,7 @@ func (p *simProcess) newChannel() *simChannel {
 		limit := uint32(1 + s.random.IntN(20))
 		for g := range s.groups() {
 			p.broker.gateways.Get(g).Limit(ch.id, limit)
+			ch.used[g] = true
 		}
 	}
 	for range 1 + s.random.IntN(2) {
@@ -94,25 +97,17 @@ func (p *simProcess) newChannel() *simChannel {
 func (p *simProcess) makeChannel() *simChannel {
 	ch := &simChannel{
 		p: p, name: fmt.Sprintf("c%d", p.s.channels), id: p.newChannelID(), order: make(map[string]uint64),
-		receivers: make(map[entry.GroupID]*gateway.Receiver), first: make(map[queue.ConsumerID]queue.ConsumerID),
+		gateways: make(map[entry.QueueID]*gateway.Client), used: make(map[entry.GroupID]bool),
 	}
+	ch.receiver = gateway.Receiver{Deliver: ch.deliver, Cancelled: ch.cancelled}
 	ch.timeouts = newSimTimeouts(ch)
 	return ch
 }
 
-// receiver returns the channel's receiver for a group's deliveries.
-func (ch *simChannel) receiver(g entry.GroupID) *gateway.Receiver {
-	if ch.receivers[g] == nil {
-		ch.receivers[g] = &gateway.Receiver{
-			Deliver: ch.deliver,
-			Cancelled: func(id queue.ConsumerID, _ bool) {
-				if !ch.drains {
-					ch.p.s.fatalf("%s: consumer %d was cancelled unexpectedly", ch, id)
-				}
-			},
-		}
+func (ch *simChannel) cancelled(id queue.ConsumerID, _ bool) {
+	if !ch.drains {
+		ch.p.s.fatalf("%s: consumer %d was cancelled unexpectedly", ch, id)
 	}
-	return ch.receivers[g]
 }
 
 func (ch *simChannel) on() *simProcess { return ch.p }
@@ -149,26 +144,19 @@ func (ch *simChannel) consume(q entry.QueueID, noAck bool) {
 		c.Prefetch = 0
 	}
 	ch.consumers = append(ch.consumers, c)
-	ch.first[c.ID] = c.ID
 	if !noAck {
 		ch.timeouts.watch(simSource{q, c.ID})
 	}
 	ch.attach(c)
 }
 
-// attach attaches a consumer in its queue's current group.
 func (ch *simChannel) attach(c *simConsumer) {
-	c.group = ch.p.where(c.Queue).Group
 	ch.calls++
-	ch.p.broker.gateways.Get(c.group).Attach(c.Consumer, ch.receiver(c.group), func(err error) {
+	ch.gateway(c.Queue).Attach(c.Consumer, &ch.receiver, func(err error) {
 		ch.calls--
 		c.attached = true
 		if err != nil && err != raftgroup.ErrStopping && !ch.closed {
 			ch.p.s.fatalf("%s can't attach: %v", ch, err)
-		}
-		if then := c.onAttached; then != nil {
-			c.onAttached = nil
-			then()
 		}
 	})
 }
@@ -177,11 +165,14 @@ func (ch *simChannel) attach(c *simConsumer) {
 func (ch *simChannel) deliver(deliveries []queue.Delivery, from entry.GroupID, round uint32) {
 	s := ch.p.s
 	for _, d := range deliveries {
+		if ch.closed && ch.closing > 0 && s.plan.rehomes > 0 {
+			continue // The end of the channel waits for a queue's hold, and then requeues the message.
+		}
 		if ch.closed {
 			s.fatalf("%s got message %d/%d after it was closed", ch, d.Queue, d.Message)
 		}
 		if !slices.ContainsFunc(ch.consumers, func(c *simConsumer) bool {
-			return !c.cancelled && ((c.ID == d.Consumer && (c.attached || c.follows)) || slices.Contains(c.former, d.Consumer))
+			return !c.cancelled && c.ID == d.Consumer && c.attached
 		}) {
 			s.fatalf("channel %s got message %d/%d for consumer %d, which is not one of the channel's consumers", ch, d.Queue, d.Message, d.Consumer)
 		}
@@ -189,7 +180,7 @@ func (ch *simChannel) deliver(deliveries []queue.Delivery, from entry.GroupID, r
 		if round == ch.p.broker.pause.Epoch() { // After a pause, the writer checks the delivery's ownership instead.
 			s.model.given(ch.p, from, &d, term)
 		}
-		ch.unwritten = append(ch.unwritten, simDelivery{d, from, term, round})
+		ch.unwritten = append(ch.unwritten, simDelivery{d, ch.gateway(d.Queue), from, term, round, &simBody{group: from, ref: d.Ref}})
 	}
 	ch.write()
 }
@@ -200,7 +191,7 @@ func (ch *simChannel) write() {
 		return
 	}
 	ch.writing = true
-	ch.p.later(ch.p.s.between(10*time.Microsecond, time.Millisecond), func() {
+	ch.p.later(ch.p.s.between(10*time.Microsecond, time.Millisecond)+ch.hesitation(), func() {
 		ch.writing = false
 		if ch.closed {
 			return
@@ -217,17 +208,11 @@ func (ch *simChannel) write() {
 			if v == gateway.Owned {
 				ch.written(d)
 			} else if !d.NoAck {
-				d.gateway(ch).Credit(d.Consumer, 1, nil)
+				d.via.Credit(d.Consumer, 1, nil)
 			}
 		}
 		ch.write()
 	})
-}
-
-// readable reports whether a delivery's entry can be read yet.
-func (ch *simChannel) readable(d simDelivery) bool {
-	from := ch.p.readsFrom(d.group)
-	return from != nil && from.groups[d.group].Applied() >= d.Ref.Index
 }
 
 // written handles a delivery that was written to the socket.
@@ -236,38 +221,13 @@ func (ch *simChannel) written(d simDelivery) {
 	ch.p.s.model.delivered(ch, d)
 	ch.check(d)
 	if d.NoAck {
-		ch.p.s.model.acked(d)
+		ch.p.s.model.acked(ch, d)
 		ch.p.s.model.release(ch, d)
-		d.gateway(ch).Credit(d.Consumer, 1, []entry.Range{{First: d.Message, Last: d.Message}})
+		d.via.Credit(d.Consumer, 1, []entry.Range{{First: d.Message, Last: d.Message}})
 		return
 	}
-	d.gateway(ch).Credit(d.Consumer, 1, nil)
+	d.via.Credit(d.Consumer, 1, nil)
 	ch.process(d)
-}
-
-// check reads a delivery's body and compares it with the model.
-func (ch *simChannel) check(d simDelivery) {
-	s := ch.p.s
-	message := s.model.queues[d.place()].messages[d.Message]
-	from := ch.p.readsFrom(d.group)
-	if from == nil {
-		return // The replica has just been dropped; a real client would wait.
-	}
-	bodies := from.bodies[d.group]
-	payload, ok := bodies.Recent(d.Ref.Index)
-	if !ok {
-		var err error
-		if payload, err = bodies.Read(d.Ref.Index, nil); err != nil {
-			if message.gone && (!message.settled || ch.disturbed(0) || len(message.holds) > 1) {
-				return // The message was purged, or also delivered to another consumer.
-			}
-			s.fatalf("channel %s can't read message %d/%d (body %s) in entry %d: %v", ch, d.Queue, d.Message, message.content, d.Ref.Index, err)
-		}
-	}
-	content, err := entry.ParseContent(payload[d.Ref.Offset : d.Ref.Offset+d.Ref.Size])
-	if err != nil || strings.TrimRight(string(content.Body), " ") != message.content {
-		s.fatalf("%s read the body %q (error %v) for message %d/%d, want %s", ch, content.Body, err, d.Queue, d.Message, message.content)
-	}
 }
 
 // process acks or requeues a message after a delay.
@@ -298,12 +258,12 @@ func (ch *simChannel) process(d simDelivery) {
 		} else {
 			ops = queue.AppendSettle(ops, d.Queue, one)
 			s.counts.acked++
-			s.model.acked(d)
+			s.model.acked(ch, d)
 		}
 		s.tell("%s settles %d/%d, requeue: %v", ch, d.Queue, d.Message, back)
 		s.model.release(ch, d)
 		ch.settling++
-		d.gateway(ch).Submit(&gateway.Submission{
+		d.via.Submit(&gateway.Submission{
 			Ops: ops, Settlements: []gateway.Settlement{{Channel: ch.id, Queue: d.Queue, Ranges: one, Requeued: back}}, NoTimeout: true, MayLinger: !back,
 			Done: func(raftgroup.Outcome) { ch.settling-- },
 		})
@@ -332,7 +292,7 @@ func (ch *simChannel) act() {
 	case s.chance(s.plan.purges) && s.chance(10):
 		ch.calls++
 		q := s.queues[s.random.IntN(len(s.queues))]
-		ch.p.gateway(q).Call(gateway.NewPurge(q), func(*gateway.Message) { ch.calls-- })
+		ch.gateway(q).Call(gateway.NewPurge(q), func(*gateway.Message) { ch.calls-- })
 	}
 }
 
@@ -341,13 +301,16 @@ func (ch *simChannel) get() {
 	q := s.queues[s.random.IntN(len(s.queues))]
 	noAck := s.chance(s.plan.noAck)
 	ch.calls++
-	group := ch.p.where(q).Group
-	newest := s.model.groups[group].newest
-	ch.p.broker.gateways.Get(group).Get(q, ch.id, noAck, func(r gateway.GetReply) {
+	via := ch.gateway(q)
+	newest := s.model.groups[via.Group].newest
+	via.Get(q, ch.id, noAck, func(r gateway.GetReply) {
 		ch.calls--
 		if !r.Found {
+			if r.Err != nil && r.Err != raftgroup.ErrStopping {
+				s.fatalf("%s can't get from queue %d: %v", ch, q, r.Err)
+			}
 			if r.Err == nil && !ch.closed {
-				ch.answered(group, newest)
+				ch.answered(via, q, newest)
 			}
 			return
 		}
@@ -355,8 +318,8 @@ func (ch *simChannel) get() {
 		if ch.closed {
 			return // Closing the channel requeues the message.
 		}
-		_, term := ch.p.broker.gateways.Get(group).Known()
-		d := simDelivery{r.Delivery, group, term, r.Epoch}
+		_, term := ch.p.broker.gateways.Get(r.Group).Known()
+		d := simDelivery{r.Delivery, via, r.Group, term, r.Epoch, &simBody{group: r.Group, ref: r.Delivery.Ref}}
 		d.NoAck = noAck
 		ch.unacked++
 		var write func()
@@ -376,7 +339,7 @@ func (ch *simChannel) get() {
 			s.model.delivered(ch, d)
 			ch.check(d)
 			if r.Written != nil {
-				s.model.acked(d)
+				s.model.acked(ch, d)
 				s.model.release(ch, d)
 				r.Written()
 				return
@@ -392,7 +355,7 @@ func (ch *simChannel) cancel() {
 		if c.attached && !c.cancelled {
 			ch.calls++
 			c.leaves = true // Another consumer may become active before the cancel is confirmed.
-			ch.p.broker.gateways.Get(c.group).Detach(c.ID, func() {
+			ch.gateway(c.Queue).Detach(c.ID, func() {
 				ch.calls--
 				c.cancelled = true
 			})
@@ -408,8 +371,12 @@ func (ch *simChannel) close() {
 	}
 	ch.closed = true
 	ch.p.s.tell("%s closes", ch)
-	for g := range ch.p.s.groups() {
+	for g := range base.InKeyOrder(ch.used) {
 		ch.calls++
-		ch.p.broker.gateways.Get(g).CloseChannel(ch.id, func() { ch.calls-- })
+		ch.closing++
+		ch.p.broker.gateways.Get(g).CloseChannel(ch.id, func() {
+			ch.calls--
+			ch.closing--
+		})
 	}
 }

@@ -1,11 +1,11 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -29,11 +29,6 @@ func (p *simProcess) where(q entry.QueueID) topology.Home {
 		}
 	})
 	return home
-}
-
-// gateway returns the gateway to a queue's group.
-func (p *simProcess) gateway(q entry.QueueID) *gateway.Client {
-	return p.broker.gateways.Get(p.where(q).Group)
 }
 
 // populate gives a broker its clients.
@@ -83,10 +78,8 @@ func (s *simulation) done() string {
 		}
 	}
 	for _, q := range s.queues {
-		for place, known := range s.model.queues {
-			if place.queue == q && known.live > 0 {
-				return fmt.Sprintf("queue %d has %d messages: %s", q, known.live, s.describe(place))
-			}
+		if known := s.model.queues[q]; known != nil && known.live > 0 {
+			return fmt.Sprintf("queue %d has %d messages: %s", q, known.live, s.describe(simPlace{q, known.group}))
 		}
 	}
 	for _, b := range s.brokers {
@@ -103,7 +96,7 @@ func (s *simulation) done() string {
 			}
 		}
 	}
-	return s.obeys()
+	return cmp.Or(s.obeys(), s.movesUnderWay())
 }
 
 // standing describes the pending work of a group's gateway and loop on this broker.

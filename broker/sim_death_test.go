@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -84,9 +83,9 @@ func (ch *simChannel) reject(d simDelivery) bool {
 	s.tell("%s rejects %d/%d", ch, d.Queue, d.Message)
 	s.model.release(ch, d)
 	death := s.model.deaths.of(s.model.held(d).content)
-	death.rejections = append(death.rejections, simTurn{fmt.Sprint("the rejections of ", ch.id, " in group ", d.place().group), s.model.deaths.next()})
+	death.rejections = append(death.rejections, simTurn{fmt.Sprint("the rejections of ", ch.id), s.model.deaths.next()})
 	ch.settling++
-	d.gateway(ch).DeadLetter(ch.id, record, []entry.Range{{First: d.Message, Last: d.Message}}, func() { ch.settling-- })
+	d.via.DeadLetter(ch.id, record, []entry.Range{{First: d.Message, Last: d.Message}}, func() { ch.settling-- })
 	return true
 }
 
@@ -100,8 +99,7 @@ type simDeaths struct {
 // simDeath records how one message was dead-lettered.
 type simDeath struct {
 	rejections []simTurn
-	turns      []simTurn // the message's positions in the series of events whose order its dead letter must keep
-	at         time.Duration
+	turns      []simTurn     // the message's positions in the series of events whose order its dead letter must keep
 	letters    []queue.Death // the numbered dead letters that have arrived
 	arrived    int           // the event number of its dead letter; 0 before it arrives
 }
@@ -111,14 +109,6 @@ type simTurn struct {
 	order string
 	event int
 }
-
-// simRemovals names the series of all deaths other than rejections, across groups. While a queue is
-// being relocated, a dead letter must keep the order of that series for up to simMovePatience after
-// the message's death.
-const (
-	simRemovals     = "the removals"
-	simMovePatience = 10 * time.Second
-)
 
 func newSimDeaths() simDeaths {
 	return simDeaths{byContent: make(map[string]*simDeath), reached: make(map[string]int)}
@@ -138,22 +128,14 @@ func (d *simDeaths) next() int {
 
 // The method "die" records the deaths that a group has committed.
 func (m *simModel) die(q *simQueue, op *queue.Op) {
-	for _, r := range op.Ranges {
-		for id := r.First; id <= r.Last && q != nil; id++ {
-			message := q.messages[id]
-			if message == nil || message.gone {
-				continue
-			}
-			m.s.tell("%s dies in group %d: %v", message.content, message.at.group, op.Cause)
-			death, event := m.deaths.of(message.content), m.deaths.next()
-			death.at, death.turns = m.s.now, []simTurn{{fmt.Sprint("the deaths in group ", message.at.group), event}}
-			if op.Cause != queue.Rejected {
-				death.turns = append(death.turns, simTurn{simRemovals, event})
-			} else if len(death.rejections) == 1 {
-				death.turns = append(death.turns, death.rejections[0])
-			}
-			message.deadLettered = true
+	for _, message := range q.named(op) {
+		m.s.tell("%s dies in group %d: %v", message.content, q.group, op.Cause)
+		death := m.deaths.of(message.content)
+		death.turns = []simTurn{{"the deaths", m.deaths.next()}}
+		if op.Cause == queue.Rejected && len(death.rejections) == 1 {
+			death.turns = append(death.turns, death.rejections[0])
 		}
+		message.deadLettered = true
 	}
 }
 
@@ -173,8 +155,7 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 	}
 	death.arrived = m.deaths.next()
 	for _, turn := range death.turns {
-		excused := turn.order == simRemovals && m.s.now >= death.at+simMovePatience
-		if turn.event < m.deaths.reached[turn.order] && !excused {
+		if turn.event < m.deaths.reached[turn.order] {
 			m.s.fatalf("the dead letter of %s arrived after a later dead letter, want the order of %s", content, turn.order)
 		}
 		m.deaths.reached[turn.order] = turn.event
@@ -183,30 +164,23 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 }
 
 // The method "acked" records that a client has acked a message, or received it in no-ack mode.
-func (m *simModel) acked(d simDelivery) {
+func (m *simModel) acked(ch *simChannel, d simDelivery) {
 	message := m.held(d)
-	message.seen, message.acked = true, true
+	message.seen, message.acked, message.ackedAt = true, true, ch.p
 }
 
-// The method "held" returns the model's message for a delivery. If the delivering group has dropped
-// the queue, the message has since gone to another channel. In that case the method returns an empty
-// placeholder.
-func (m *simModel) held(d simDelivery) *simMessage {
-	if q := m.queues[d.place()]; q != nil {
-		return q.messages[d.Message]
-	}
-	return new(simMessage)
-}
+// The method "held" returns the model's message for a delivery, or nil.
+func (m *simModel) held(d simDelivery) *simMessage { return m.queues[d.Queue].messages[d.Message] }
 
 // The method "died" reports whether a settled message was rejected, expired, or dropped by the
 // length limit. It also checks that the message's dead letter has arrived. A length limit of n
 // explains a death only if at least n messages were enqueued after the message.
 func (m *simModel) died(q *simQueue, message *simMessage) bool {
 	s := m.s
-	if message.acked || message.at.queue != s.queues[0] {
+	if message.acked || message.queue != s.queues[0] {
 		return false
 	}
-	expired := s.plan.ttl > 0 && m.groups[message.at.group].time-message.time >= s.plan.ttl.Nanoseconds()
+	expired := s.plan.ttl > 0 && m.groups[q.group].time-message.time >= s.plan.ttl.Nanoseconds()
 	overflown := s.plan.length > 0 && q.newest >= uint64(message.id)+uint64(s.plan.length)
 	if (s.plan.rejects > 0 && m.deaths.of(message.content).arrived == 0) || (s.plan.rejects == 0 && !expired && !overflown) {
 		return false

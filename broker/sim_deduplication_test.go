@@ -80,7 +80,7 @@ func (c *simRepeater) publish(p *simProcess) {
 	}
 	q := s.published()[n%len(s.published())]
 	home := p.where(q)
-	if home.Next != 0 || !p.knows(q) {
+	if !p.knows(q) {
 		return
 	}
 	body, header, ops := fmt.Sprintf("%s%d/1", simKeyPrefix, n), "of-queue", raftgroup.TakeOps()

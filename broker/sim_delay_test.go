@@ -23,7 +23,7 @@ type simDelayed struct {
 
 // delay records a delayed message. The list is ordered by the due times, and then by the publishes.
 func (m *simModel) delay(at simPlace, op *queue.Op, content string) {
-	q, ms := m.queues[at], int64(time.Millisecond)
+	q, ms := m.queues[at.queue], int64(time.Millisecond)
 	q.delayed = append(q.delayed, simDelayed{content, q.rankOf(op), (m.groups[at.group].time + int64(op.Delay.For) + ms - 1) / ms * ms})
 	slices.SortStableFunc(q.delayed, func(a, b simDelayed) int { return cmp.Compare(a.due, b.due) })
 }
@@ -31,7 +31,7 @@ func (m *simModel) delay(at simPlace, op *queue.Op, content string) {
 // makeDue enqueues the messages that are due. The model's other checks then compare the queue with
 // the brokers' queues, and expect that clients get and ack these messages.
 func (m *simModel) makeDue(at simPlace, limit int) {
-	for q := m.queues[at]; q != nil && !q.departed && !q.awaitsDelayed && limit > 0 && len(q.delayed) > 0 && q.delayed[0].due <= m.groups[at.group].time; limit-- {
+	for q := m.queues[at.queue]; limit > 0 && len(q.delayed) > 0 && q.delayed[0].due <= m.groups[at.group].time; limit-- {
 		m.enqueue(at, q.delayed[0].rank, q.delayed[0].content)
 		q.delayed, q.hadDelayed = q.delayed[1:], true
 	}
@@ -59,9 +59,6 @@ func (c *simDelayer) publish() {
 	longest := []time.Duration{20 * time.Millisecond, 3 * time.Second, 30 * time.Second}[s.random.IntN(3)]
 	options := queueargs.PublishOptions{Delay: queue.Delay{For: s.between(time.Millisecond, longest)}}
 	queues, group := p.draw(1)
-	if len(queues) == 0 {
-		return
-	}
 	ops := append(options.AppendPublish(raftgroup.TakeOps(), queues, nil, nil, s.properties(), len(content)), content...)
 	p.broker.gateways.Get(group).Submit(&gateway.Submission{Ops: ops, Quorum: replicate.QuorumMajority, Done: func(o raftgroup.Outcome) {
 		if o.Err == nil {
@@ -81,8 +78,8 @@ func (c *simDelayer) finish() {
 	// true time anew at each entry.
 	last, seen := make(map[entry.GroupID]int64), make(map[entry.GroupID]time.Duration)
 	s.until(time.Minute, "no message is delayed", func() (why string) {
-		for at, q := range s.model.queues {
-			g := at.group
+		for _, q := range s.model.queues {
+			g := q.group
 			if now := s.model.groups[g].time; now != last[g] {
 				last[g], seen[g] = now, s.now
 			}

@@ -127,7 +127,7 @@ func (v *simDevices) queued(devices int) (name string) {
 		b.process.broker.metadata.View(func(t *topology.State) {
 			for i := range devices {
 				q := t.Queue("/", fmt.Sprintf("mqtt-subscription-%dqos1", i))
-				if g := b.process.groups[q.Group]; !q.Home().IsSettled() {
+				if g := b.process.groups[q.Group]; q.IsMoving() {
 					name = q.Name
 				} else if g != nil {
 					if info, _ := g.State().Queue(q.ID); info.Messages > 0 {

@@ -70,7 +70,7 @@ func (g *simModelGroup) committed(p *simProcess, term, index uint64, payload []b
 		for b.NextOp(&op) {
 			if g.model.instead != nil {
 				g.model.instead(&op, payload)
-			} else if g.model.isReplaced(g.id, &op) {
+			} else if g.model.moves.isReplaced(g.id, &op) {
 				break
 			} else {
 				g.model.op(p, g, &op, payload)
@@ -94,19 +94,17 @@ func (g *simModelGroup) loseAfter(index uint64) {
 // applied compares a broker's state machine with the model and with the other brokers' machines.
 func (g *simModelGroup) applied(p *simProcess, of *queuegroup.Group, index uint64) {
 	if index == uint64(len(g.log)) {
-		for at, q := range g.model.queues {
-			if at.group != g.id {
+		for id, q := range g.model.queues {
+			info, _ := of.State().Queue(id)
+			g.model.moves.compare(simPlace{id, g.id}, &info)
+			if q.group != g.id {
 				continue
-			}
-			info, _ := of.State().Queue(at.queue)
-			if q.moved != nil {
-				q.adopted(g.s, at, &info)
 			}
 			if g.s.plan.retries {
 				info.Messages += info.Delayed // The model counts a paused message as live.
 			}
 			if info.Messages != uint64(q.live) || info.Published() != q.newest {
-				g.s.fatalf("queue %d on %s holds %d of %d published messages at entry %d, want %d of %d", at.queue, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
+				g.s.fatalf("queue %d on %s holds %d of %d published messages at entry %d, want %d of %d", id, p.of.name, info.Messages, info.Published(), index, q.live, q.newest)
 			}
 		}
 	}

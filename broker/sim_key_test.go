@@ -34,20 +34,18 @@ func (m *simModel) keyed(ch *simChannel, message *simMessage, d simDelivery) {
 	if ch.disturbed(s.now - simExcuse) {
 		return // The leader may have given this delivery's key to another channel.
 	}
-	for at, q := range m.queues {
-		for id, other := range q.messages {
-			if other.gone || other.acked || other.carried || at.queue != d.Queue || id == d.Message || s.keyOf(other.content) != key {
-				continue
+	for id, other := range m.queues[d.Queue].messages {
+		if other.gone || other.acked || id == d.Message || s.keyOf(other.content) != key {
+			continue
+		}
+		for _, h := range other.holds {
+			if h.by != ch && !h.by.closed && !h.by.disturbed(h.at) && h.by.p.of.bumpy < h.at {
+				s.fatalf("%s gets %s with key %d, although %s has held %s with that key since %v", ch, message.content, key, h.by, other.content, h.at)
 			}
-			for _, h := range other.holds {
-				if h.by != ch && !h.by.closed && !h.by.disturbed(h.at) && h.by.p.of.bumpy < h.at {
-					s.fatalf("%s gets %s with key %d, although %s has held %s with that key since %v", ch, message.content, key, h.by, other.content, h.at)
-				}
-			}
-			// The simulated client may write two answers to basic.get in any order.
-			if d.Consumer != 0 && id < d.Message && id>>54 == d.Message>>54 && !slices.Contains(other.seenBy, ch) {
-				s.fatalf("%s gets %s with key %d before %s, want the order of the key", ch, message.content, key, other.content)
-			}
+		}
+		// The simulated client may write two answers to basic.get in any order.
+		if d.Consumer != 0 && id < d.Message && id>>54 == d.Message>>54 && !slices.Contains(other.seenBy, ch) {
+			s.fatalf("%s gets %s with key %d before %s, want the order of the key", ch, message.content, key, other.content)
 		}
 	}
 }

@@ -19,11 +19,12 @@ import (
 type simModel struct {
 	s        *simulation
 	groups   map[entry.GroupID]*simModelGroup
-	queues   map[simPlace]*simQueue
+	queues   map[entry.QueueID]*simQueue
 	enqueued map[string]int      // maps a message's content to the number of queues that got it
 	where    map[string]simEntry // maps a message's content to the entry that first enqueued it
 	numbered map[string]bool     // the set of publishes that came from producers
 	confirms []*simConfirm
+	moves    simMoves
 	deaths   simDeaths
 	retries  simRetries
 	timeouts simTimeoutCounts
@@ -38,12 +39,6 @@ type simEntry struct {
 	index uint64
 }
 
-// simPlace identifies a queue within one group. During a relocation, two groups have the queue.
-type simPlace struct {
-	queue entry.QueueID
-	group entry.GroupID
-}
-
 // entries returns the number of committed entries.
 func (m *simModel) entries() (n int) {
 	for _, g := range m.groups {
@@ -53,44 +48,40 @@ func (m *simModel) entries() (n int) {
 }
 
 type simQueue struct {
-	last     []entry.MessageID // the last message id of each priority level: see queue.Level
-	newest   uint64            // number of messages enqueued
-	active   *simActive        // the single active consumer that got the last message
-	live     int
-	messages map[entry.MessageID]*simMessage
-	order    map[string]uint64 // for each publisher, the number of its last enqueued message
-	quorum   bool              // the queue has the priorities of a quorum queue: see sim_priority_test.go
-	delayed  []simDelayed
-	// No delayed message becomes due while one of these flags is set.
-	departed, awaitsDelayed bool
-	hadDelayed              bool     // a delayed message has become due
-	moved                   *simMove // set if the queue came from another group
-	epoch                   uint64   // of the latest hold that the group knows of
-	sealed                  bool
+	last       []entry.MessageID // the last message id of each priority level: see queue.Level
+	newest     uint64            // number of messages enqueued
+	active     *simActive        // the single active consumer that got the last message
+	live       int
+	messages   map[entry.MessageID]*simMessage
+	order      map[string]uint64 // for each publisher, the number of its last enqueued message
+	quorum     bool              // the queue has the priorities of a quorum queue: see sim_priority_test.go
+	delayed    []simDelayed
+	hadDelayed bool // a delayed message has become due
+	// group serves the queue. From a freeze until the next thaw, it is the group that has served the queue last.
+	group entry.GroupID
 }
 
 // simMessage is one message in one queue.
 type simMessage struct {
-	at      simPlace
+	queue   entry.QueueID
 	id      entry.MessageID
 	content string
 	gone    bool // settled or purged
 	settled bool
 	// settledAt is when the settle was committed.
 	settledAt time.Duration
-	seen      bool // a client has received the message
-	acked     bool // a client has acked the message
+	seen      bool        // a client has received the message
+	acked     bool        // a client has acked the message
+	ackedAt   *simProcess // the broker of the client that acked it last
 	// deadLettered is true once the log has an op that requires the message to be dead-lettered.
 	deadLettered bool
-	// carried is true if a relocation transferred the message to the queue's new group.
-	carried bool
-	time    int64 // time of the batch that enqueued it
-	given   int   // number of deliveries
-	plain   int   // deliveries without the redelivered flag
-	term    uint64
-	first   time.Duration // time of the first delivery
-	holds   []simHold
-	seenBy  []*simChannel // recorded only if the message has a key
+	time         int64 // when it was enqueued, on the clock of the queue's group
+	given        int   // number of deliveries
+	plain        int   // deliveries without the redelivered flag
+	term         uint64
+	first        time.Duration // time of the first delivery
+	holds        []simHold
+	seenBy       []*simChannel // recorded only if the message has a key
 	// late is true if a client settled or requeued the message after the leader had dropped the
 	// client's broker. By then another client may already have received the message.
 	late bool
@@ -107,17 +98,27 @@ const simOnItsWay = 50 * time.Millisecond
 
 // simHold records that a channel holds a message.
 type simHold struct {
-	by   *simChannel
-	term uint64
-	at   time.Duration
+	by    *simChannel
+	group entry.GroupID
+	term  uint64
+	at    time.Duration
+}
+
+// leaderChanged reports whether an election lies between a hold and a later delivery. A move alone is none.
+func (m *simModel) leaderChanged(h simHold, d *simDelivery) bool {
+	if h.group == d.group {
+		return h.term != d.term
+	}
+	return m.groups[h.group].newest != h.term || m.groups[d.group].since >= h.at
 }
 
 func newSimModel(s *simulation) *simModel {
 	m := &simModel{
-		s: s, groups: make(map[entry.GroupID]*simModelGroup), queues: make(map[simPlace]*simQueue),
+		s: s, groups: make(map[entry.GroupID]*simModelGroup), queues: make(map[entry.QueueID]*simQueue),
 		enqueued: make(map[string]int), where: make(map[string]simEntry), numbered: make(map[string]bool), deaths: newSimDeaths(),
 		led: map[entry.GroupID]map[uint64]string{entry.Topology: {}},
 	}
+	m.moves = newSimMoves(m)
 	for g := range s.groups() {
 		m.groups[g], m.led[g] = newSimModelGroup(m, g), make(map[uint64]string)
 	}
@@ -160,79 +161,89 @@ func (m *simModel) watch(p *simProcess) {
 	}
 }
 
+// op applies a committed op of a group.
 func (m *simModel) op(p *simProcess, g *simModelGroup, op *queue.Op, payload []byte) {
 	at := simPlace{op.Queue, g.id}
-	q := m.queues[at]
 	m.noteReturns(g, op)
 	switch op.Kind {
 	case queue.Create:
-		if q == nil {
-			settings, _ := op.Settings()
-			q = &simQueue{messages: make(map[entry.MessageID]*simMessage), order: make(map[string]uint64)}
-			for rank := range entry.MessageID(settings.MaxPriority) + 1 {
-				q.last = append(q.last, rank<<54)
-			}
-			q.quorum = settings.QuorumPriorities
-			m.queues[at] = q
-		}
-	case queue.Configure:
-		q.configure(op)
-	case queue.Adopt:
-		m.adopt(p, at, op)
-	case queue.Abandon:
-		m.abandon(at, op.Number)
-	case queue.Seal, queue.Unseal, queue.TakeOver, queue.Vacate:
-		m.handOver(p, at, op)
+		m.create(at, op)
+	case queue.Copy, queue.Freeze, queue.Unseal, queue.HandOver, queue.Arrived, queue.Vacate:
+		m.moves.step(p, at, op, payload)
 	case queue.Enqueue, queue.EnqueueExpiring:
-		if m.comesLate(g.id, op) || m.repeated(op) {
-			return
+		m.publish(g.id, op, payload)
+	case queue.Configure:
+		if m.moves.stays[at] != nil {
+			m.queues[op.Queue].configure(op)
 		}
-		content, err := entry.ParseContent(payload[op.Offset : op.Offset+op.Size])
-		if err != nil {
-			m.s.fatalf("%v", err)
-		}
-		for i := range op.Queues() {
-			at.queue = op.QueueAt(i)
-			if body := strings.TrimRight(string(content.Body), " "); op.Former >= queue.FirstDelayed {
-				m.carryDelayed(at, op, body)
-			} else if op.Former != 0 {
-				m.carry(at, op, body)
-			} else if op.Delay.For > 0 {
-				m.delay(at, op, body)
-			} else if !m.hasKey(body) && (!m.s.isDead(at.queue) || m.deadLetter(op, body)) {
-				m.enqueue(at, m.queues[at].rankOf(op), body)
-			}
-		}
-	case queue.Settle:
-		for _, r := range op.Ranges {
-			for id := r.First; id <= r.Last; id++ {
-				m.settle(q, id)
-			}
-		}
-	case queue.Depart, queue.DelayedArrived:
-		q.followDelayed(op)
 	case queue.Due:
-		m.makeDue(at, op.Limit)
-	case queue.Die:
-		m.die(q, op)
-	case queue.Drop, queue.Purge:
-		if q == nil {
-			return
+		if m.moves.serves(at) {
+			m.makeDue(at, op.Limit)
 		}
-		m.take(q, op)
+	case queue.Settle, queue.Die, queue.Drop, queue.Purge:
+		if m.moves.admits(at, op) {
+			m.take(m.queues[op.Queue], op)
+		}
 	}
 }
 
-// take handles messages that leave a queue without an ack.
+func (m *simModel) create(at simPlace, op *queue.Op) {
+	if q := m.queues[at.queue]; q != nil {
+		if q.group != at.group {
+			m.s.fatalf("group %d creates queue %d, although group %d has it", at.group, at.queue, q.group)
+		}
+		return
+	}
+	settings, _ := op.Settings()
+	q := &simQueue{
+		group: at.group, quorum: settings.QuorumPriorities,
+		messages: make(map[entry.MessageID]*simMessage), order: make(map[string]uint64),
+	}
+	for rank := range entry.MessageID(settings.MaxPriority) + 1 {
+		q.last = append(q.last, rank<<54)
+	}
+	m.queues[at.queue], m.moves.stays[at] = q, new(simStay)
+}
+
+// bodyOf returns the body in an op's content, without its padding.
+func (m *simModel) bodyOf(op *queue.Op, payload []byte) string {
+	content, err := entry.ParseContent(payload[op.Offset : op.Offset+op.Size])
+	if err != nil {
+		m.s.fatalf("%v", err)
+	}
+	return strings.TrimRight(string(content.Body), " ")
+}
+
+func (m *simModel) publish(g entry.GroupID, op *queue.Op, payload []byte) {
+	if m.moves.refuses(g, op) || m.repeated(op) {
+		return
+	}
+	body := m.bodyOf(op, payload)
+	for i := range op.Queues() {
+		at := simPlace{op.QueueAt(i), g}
+		switch {
+		case !m.moves.serves(at):
+			m.s.fatalf("%s is published to queue %d of group %d, which doesn't have that queue", body, at.queue, g)
+		case op.Delay.For > 0:
+			m.delay(at, op, body)
+		case !m.hasKey(body) && (!m.s.isDead(at.queue) || m.deadLetter(op, body)):
+			m.enqueue(at, m.queues[at.queue].rankOf(op), body)
+		}
+	}
+}
+
+// take applies the ops by which messages leave a queue.
 func (m *simModel) take(q *simQueue, op *queue.Op) {
 	switch op.Kind {
+	case queue.Settle:
+		for _, message := range q.named(op) {
+			m.settle(q, message)
+		}
+	case queue.Die:
+		m.die(q, op)
 	case queue.Drop:
-		for _, r := range op.Ranges {
-			for id := r.First; id <= r.Last; id++ {
-				if message := q.messages[id]; message != nil {
-					message.deadLettered = true
-				}
-			}
+		for _, message := range q.named(op) {
+			message.deadLettered = true
 		}
 	case queue.Purge:
 		for id, message := range q.messages {
@@ -245,18 +256,27 @@ func (m *simModel) take(q *simQueue, op *queue.Op) {
 	}
 }
 
-func (m *simModel) enqueue(at simPlace, rank int, content string) {
-	q, id := m.queues[at], at.queue
-	if q == nil {
-		m.s.fatalf("%s is enqueued in queue %d of group %d, but that queue does not exist", content, id, at.group)
+// named returns the messages in an op's ranges that the queue still has.
+func (q *simQueue) named(op *queue.Op) (messages []*simMessage) {
+	for _, r := range op.Ranges {
+		for id := r.First; id <= r.Last; id++ {
+			if message := q.messages[id]; message != nil && !message.gone {
+				messages = append(messages, message)
+			}
+		}
 	}
+	return messages
+}
+
+func (m *simModel) enqueue(at simPlace, rank int, content string) {
+	q, id := m.queues[at.queue], at.queue
 	publisher, number, _ := strings.Cut(content, "/")
 	n, _ := strconv.ParseUint(number, 10, 64)
 	q.newest++
 	q.live++
 	last := q.lastOf(rank)
 	*last++
-	q.messages[*last] = &simMessage{at: at, id: *last, content: content, time: m.groups[at.group].time}
+	q.messages[*last] = &simMessage{queue: id, id: *last, content: content, time: m.groups[at.group].time}
 	if m.s.isDead(id) {
 		m.s.counts.dead++
 		return
@@ -269,19 +289,12 @@ func (m *simModel) enqueue(at simPlace, rank int, content string) {
 	m.where[content] = simEntry{at.group, uint64(len(m.groups[at.group].log))}
 }
 
-func (m *simModel) settle(q *simQueue, id entry.MessageID) {
-	if q == nil {
-		return // The group has dropped the queue.
-	}
-	message := q.messages[id]
-	if message == nil || message.gone {
+func (m *simModel) settle(q *simQueue, message *simMessage) {
+	if m.died(q, message) {
 		return
 	}
-	if !message.carried && m.died(q, message) {
-		return
-	}
-	if !message.acked && !message.carried {
-		m.s.fatalf("message %d/%d, %s, is settled, but was neither acked nor dead-lettered", message.at.queue, id, message.content)
+	if !message.acked {
+		m.s.fatalf("message %d/%d, %s, is settled, but was neither acked nor dead-lettered", message.queue, message.id, message.content)
 	}
 	message.gone, message.settled, message.settledAt = true, true, m.s.now
 	q.live--
@@ -296,6 +309,7 @@ func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, ter
 	if p.went-p.since <= pause.Threshold {
 		since = max(since, p.went)
 	}
+	m.moves.given(p, simPlace{d.Queue, by}, d)
 	if term < g.newest && m.s.now > since+simOnItsWay {
 		m.s.fatalf("%s receives message %d/%d from the leader of term %d, although term %d has had a leader since %v", p.of.name, d.Queue, d.Message, term, g.newest, g.since)
 	}
@@ -304,7 +318,7 @@ func (m *simModel) given(p *simProcess, by entry.GroupID, d *queue.Delivery, ter
 // delivered is called when a channel gets a message.
 func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	s, term := m.s, d.term
-	message := m.queues[d.place()].messages[d.Message]
+	message := m.held(d)
 	if message == nil {
 		s.fatalf("%s gets message %d/%d, which does not exist", ch, d.Queue, d.Message)
 	}
@@ -315,7 +329,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	s.tell("%s gets %d/%d %s redelivered %v in term %d", ch, d.Queue, d.Message, message.content, d.Redelivered, term)
 	excused := message.given > 0 && s.troubled+simExcuse >= message.first
 	for _, h := range message.holds {
-		excused = excused || h.by.disturbed(h.at) || (h.term != term && h.by.p.of.bumpy >= h.at)
+		excused = excused || h.by.disturbed(h.at) || (m.leaderChanged(h, &d) && h.by.p.of.bumpy >= h.at)
 	}
 	for _, h := range message.holds {
 		if h.by.closed || excused {
@@ -353,7 +367,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	message.given++
 	message.term = term
 	message.seen = message.seen || !d.NoAck
-	message.holds = append(message.holds, simHold{ch, term, s.now})
+	message.holds = append(message.holds, simHold{ch, d.group, term, s.now})
 	m.ordered(ch, message, d.Delivery)
 	m.alone(ch, d)
 	m.keyed(ch, message, d)
@@ -375,7 +389,7 @@ func (m *simModel) ordered(ch *simChannel, message *simMessage, d queue.Delivery
 		return
 	}
 	n, _ := strconv.ParseUint(number, 10, 64)
-	key := fmt.Sprintln(ch.first[d.Consumer], d.Queue, publisher, d.Message>>54, m.s.keyOf(message.content))
+	key := fmt.Sprintln(d.Consumer, d.Queue, publisher, d.Message>>54, m.s.keyOf(message.content))
 	if last := ch.order[key]; n < last && d.Consumer != 0 {
 		m.s.fatalf("%s gets %s from queue %d after message %d of the same publisher, want publish order", ch, message.content, d.Queue, last)
 	}
@@ -392,7 +406,7 @@ type simActive struct {
 // gone reports whether this consumer may have been replaced as the active consumer by now.
 func (a *simActive) gone() bool {
 	return a == nil || a.by.closed || a.by.disturbed(a.at) || slices.ContainsFunc(a.by.consumers, func(c *simConsumer) bool {
-		return a.by.first[c.ID] == a.id && c.leaves
+		return c.ID == a.id && c.leaves
 	})
 }
 
@@ -405,11 +419,11 @@ func (s *simulation) reaches(g entry.GroupID, p *simProcess) bool {
 
 // alone is the check that a queue's single active consumer stays active until it leaves.
 func (m *simModel) alone(ch *simChannel, d simDelivery) {
-	q, now := m.queues[d.place()], &simActive{ch, ch.first[d.Consumer], m.s.now}
+	q, now := m.queues[d.Queue], &simActive{ch, d.Consumer, m.s.now}
 	if !m.s.plan.single || d.Queue != m.s.queues[1] || d.Consumer == 0 || now.gone() {
 		return
 	}
-	if was := q.active; was != nil && was.id != now.id && !was.gone() && m.s.reaches(d.place().group, was.by.p) {
+	if was := q.active; was != nil && was.id != now.id && !was.gone() && m.s.reaches(d.group, was.by.p) {
 		m.s.fatalf("%s gets message %d/%d while consumer %d of %s is still the active one", ch, d.Queue, d.Message, was.id, was.by)
 	}
 	if q.active == nil || q.active.id != now.id {
@@ -429,10 +443,11 @@ func (m *simModel) release(ch *simChannel, d simDelivery) {
 // final checks that all messages were consumed.
 func (m *simModel) final() {
 	m.kept()
-	for at, q := range m.queues {
+	m.moves.final()
+	for id, q := range m.queues {
 		for i, message := range q.messages {
 			if !message.gone {
-				m.s.fatalf("message %d/%d, %s, is left in group %d, want all messages consumed", at.queue, i, message.content, at.group)
+				m.s.fatalf("message %d/%d, %s, is left in group %d, want all messages consumed", id, i, message.content, q.group)
 			}
 		}
 	}

@@ -24,6 +24,8 @@ type simPlan struct {
 
 	// The odds of each fault, drawn about twice a second:
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
+	// ambushes holds the odds that a step of a queue's move draws a fault.
+	ambushes int
 	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
 	// that a link is full and refuses a message. slow is the longest delay of a message.
 	drop, lose, full int
@@ -51,6 +53,8 @@ type simPlan struct {
 	priorities int
 	// streams gives the groups real files for streams.
 	streams bool
+	// hesitates makes consumers stop reading now and then.
+	hesitates bool
 	// keyed orders all queues by key.
 	keyed bool
 	// single gives the second queue a single active consumer.
@@ -184,7 +188,7 @@ func drawPlan(seed uint64) simPlan {
 		p.name += ", leaves"
 	}
 	if p.groups > 1 && (r.IntN(2) == 0 || *simDeadly) {
-		p.rehomes, p.least = 2, max(p.least, 8*time.Second)
+		p.rehomes, p.ambushes, p.least = 2, 4, max(p.least, 8*time.Second)
 		p.work = []time.Duration{simWork, 20 * simWork, 60 * simWork}[r.IntN(3)]
 		p.name += ", rehomes"
 	}
@@ -298,15 +302,24 @@ func (s *simulation) tryFault() {
 		s.counts.breaks++
 		b.disk.broken = true
 	case up && p.groups[group] != nil && s.chance(s.plan.transfer):
-		to := s.brokers[s.random.IntN(len(s.brokers))].name
-		if to != b.name && p.broker.groups.Get(group) != nil && p.broker.cluster.Elections.Leads(group) {
-			err := p.broker.cluster.Elections.TransferLeader(group, to)
-			s.counts.transfers++
-			s.tell("transfer of group %d from %s to %s: %v", group, b.name, to, err)
-			p.groups[group].Loop().Wake()
-			p.rouse()
-		}
+		p.transfer(group)
 	}
+}
+
+// transfer passes a group's leadership to a random broker. It does nothing unless this broker leads, and reports
+// whether it did anything.
+func (p *simProcess) transfer(group entry.GroupID) bool {
+	s, from := p.s, p.of.name
+	to := s.brokers[s.random.IntN(len(s.brokers))].name
+	if to == from || p.broker.groups.Get(group) == nil || !p.broker.cluster.Elections.Leads(group) {
+		return false
+	}
+	err := p.broker.cluster.Elections.TransferLeader(group, to)
+	s.counts.transfers++
+	s.tell("transfer of group %d from %s to %s: %v", group, from, to, err)
+	p.groups[group].Loop().Wake()
+	p.rouse()
+	return true
 }
 
 // groups yields the ids of the queue groups.

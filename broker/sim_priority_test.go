@@ -17,16 +17,13 @@ var simQuorumRanks = []uint8{4, 31, 30, 29, 28, 27, 26, 25, 24, 23, 22, 21, 20, 
 
 // configure applies a Configure op.
 func (q *simQueue) configure(op *queue.Op) {
-	if settings, _ := op.Settings(); q != nil && settings.QuorumPriorities {
+	if settings, _ := op.Settings(); settings.QuorumPriorities {
 		q.quorum = true
 	}
 }
 
 // rankOf returns the rank of the priority level that an enqueue adds to.
 func (q *simQueue) rankOf(op *queue.Op) (rank int) {
-	if q == nil {
-		return 0 // The caller reports the missing queue.
-	}
 	if !q.quorum {
 		return max(len(q.last)-1-int(op.Priority), 0)
 	}

@@ -134,9 +134,6 @@ func (c *simProducer) publish() {
 		most = 1 // With two queues, a relocation could put them in different groups before the message is republished.
 	}
 	queues, group := c.connection.p.draw(most)
-	if len(queues) == 0 {
-		return
-	}
 	for range 1 + s.random.IntN(3) {
 		c.number++
 		c.unconfirmed = append(c.unconfirmed, simNumbered{c.number, fmt.Sprintf("%s/%d", c.name, c.number), queues, group, quorum, 1 + s.random.IntN(s.plan.size+1)})

@@ -44,19 +44,15 @@ func (c *simPublisher) waits() string {
 	return ""
 }
 
-// draw picks random target queues that are all in one group, as far as this broker knows. It
-// returns no queues if the first queue that it picks is about to be relocated.
+// draw picks random target queues that are all in one group, as far as this broker knows.
 func (p *simProcess) draw(most int) (queues []entry.QueueID, group entry.GroupID) {
 	s := p.s
 	all := s.published()
 	first := s.random.IntN(len(all))
 	home := p.where(all[first])
-	if home.Next != 0 {
-		return nil, 0
-	}
 	queues = []entry.QueueID{all[first]}
 	for i := 1; i < len(all) && len(queues) < most && s.chance(4); i++ {
-		if other := all[(first+i)%len(all)]; p.where(other).Group == home.Group && p.where(other).Next == 0 {
+		if other := all[(first+i)%len(all)]; p.where(other).Group == home.Group {
 			queues = append(queues, other)
 		}
 	}
@@ -74,9 +70,6 @@ func (c *simPublisher) publish() {
 	}
 	quorum := s.plan.quorums[s.random.IntN(len(s.plan.quorums))]
 	queues, group := c.p.draw(2)
-	if len(queues) == 0 {
-		return
-	}
 	ops := raftgroup.TakeOps()
 	type sent struct {
 		content string

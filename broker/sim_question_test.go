@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -19,25 +21,28 @@ func (ch *simChannel) ask(q entry.QueueID, n int) {
 	if n == 0 || ch.closed || s.ending {
 		return
 	}
-	at := simPlace{q, ch.p.where(q).Group}
-	known, newest := s.model.queues[at], s.model.groups[at.group].newest
+	via := ch.gateway(q)
+	known, newest := s.model.queues[q], s.model.groups[via.Group].newest
 	if known == nil {
 		return
 	}
 	published, reading := known.newest, simReadings[s.random.IntN(len(simReadings))]
-	if g := ch.p.groups[at.group]; g != nil && g.Loop().HoldsReadLease() {
+	if g := ch.p.groups[via.Group]; g != nil && g.Loop().HoldsReadLease() {
 		s.counts.leased++
 	}
 	ch.calls++
-	ch.p.broker.gateways.Get(at.group).Call(gateway.NewCountAs(q, reading), func(m *gateway.Message) {
+	via.Call(gateway.NewCountAs(q, reading), func(m *gateway.Message) {
 		ch.calls--
 		var counts [1]gateway.QueueCounts
-		if m.Err() != nil || m.Counts(counts[:]) != nil {
+		if m.Err() == raftgroup.ErrStopping {
 			return
 		}
-		ch.answered(at.group, newest)
+		if err := cmp.Or(m.Err(), m.Counts(counts[:])); err != nil {
+			s.fatalf("%s can't count queue %d: %v", ch, q, err)
+		}
+		ch.answered(via, q, newest)
 		// A forecast leaves out delayed messages that are just becoming due.
-		checked := s.model.queues[at] == known && known.moved == nil && (reading != gateway.Forecast || !known.hadDelayed)
+		checked := reading != gateway.Forecast || !known.hadDelayed
 		if checked && counts[0].Published < published {
 			s.fatalf("%s counts %d messages ever published to queue %d, want at least %d", ch, counts[0].Published, q, published)
 		}
@@ -46,11 +51,11 @@ func (ch *simChannel) ask(q entry.QueueID, n int) {
 }
 
 // answered checks that no deposed leader has answered a question. The given term was the group's newest
-// when the question was asked.
-func (ch *simChannel) answered(g entry.GroupID, newest uint64) {
+// when the question was asked. It says nothing if the question has followed its queue to another group.
+func (ch *simChannel) answered(via *gateway.Client, q entry.QueueID, newest uint64) {
 	s := ch.p.s
 	s.counts.answers++
-	if _, term := ch.p.broker.gateways.Get(g).Known(); term < newest {
+	if _, term := via.Known(); term < newest && !via.IsElsewhere(q) {
 		s.fatalf("%s has an answer from term %d, although the leader of term %d served before the question", ch, term, newest)
 	}
 }

@@ -28,7 +28,8 @@ func (c *simConfirm) early(s *simulation) bool {
 func (m *simModel) confirmed(c *simConfirm) {
 	m.confirms = append(m.confirms, c)
 	if committed := m.enqueued[c.content]; committed != c.queues {
-		if committed > 0 || !c.early(m.s) {
+		// The queues of one publish may be in two groups by now, and each group commits its part by itself.
+		if (committed > 0 && m.s.plan.rehomes == 0) || !c.early(m.s) {
 			m.s.fatalf("%s is confirmed but is in %d queues, want %d", c.content, committed, c.queues)
 		}
 	}

@@ -23,7 +23,7 @@ func TestSimulatedRetriesAreNeverEarly(t *testing.T) {
 	}
 }
 
-func TestSimulatedRelocationsCarryPauses(t *testing.T) {
+func TestSimulatedMovesKeepPauses(t *testing.T) {
 	testsupport.Long(t)
 	plan := simPlan{
 		name: "retries, rehomes", brokers: 3, replicas: 3, founders: 3, queues: 3, groups: 2, rehomes: 20, retries: true, returns: 3,
@@ -33,10 +33,10 @@ func TestSimulatedRelocationsCarryPauses(t *testing.T) {
 	isReached := false // A run has few messages, so any change of timing can make it miss the case.
 	for seed := *simFirst; seed < *simFirst+8 && !isReached; seed++ {
 		inBubble(t, seed, plan, func(s *simulation) {
-			s.after(2*time.Second, s.crashInRelocation) // Without delayed messages, this only relocates.
+			s.keepMoving(300 * time.Millisecond)
 			s.run(0)
-			t.Logf("%d messages were relocated during their first pause: %+v", s.model.retries.carried, s.counts)
-			isReached = s.model.retries.carried > 0
+			t.Logf("%d messages were relocated during their first pause: %+v", s.model.retries.moved, s.counts)
+			isReached = s.model.retries.moved > 0
 		})
 	}
 	if !isReached {

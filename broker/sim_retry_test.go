@@ -13,10 +13,10 @@ const simPause = 300 * time.Millisecond
 
 // simRetries follows the returns in the groups' logs.
 type simRetries struct {
-	enabled map[simPlace]bool
+	enabled map[entry.QueueID]bool
 	returns map[*simMessage]*simReturns
 	checked int // deliveries that followed a pause
-	carried int // messages that were relocated during their first pause
+	moved   int // messages that moved during their first pause
 }
 
 // simReturns describes the logged returns of one message.
@@ -48,28 +48,30 @@ func (ch *simChannel) reason(id entry.MessageID) queue.Reason {
 func (m *simModel) noteReturns(g *simModelGroup, op *queue.Op) {
 	r, at := &m.retries, simPlace{op.Queue, g.id}
 	if r.enabled == nil {
-		r.enabled, r.returns = make(map[simPlace]bool), make(map[*simMessage]*simReturns)
+		r.enabled, r.returns = make(map[entry.QueueID]bool), make(map[*simMessage]*simReturns)
 	}
 	switch op.Kind {
-	case queue.Create, queue.Adopt, queue.TakeOver, queue.Configure:
+	case queue.Create, queue.Configure:
 		settings, _ := op.Settings()
-		r.enabled[at] = settings.Retry.Enabled()
+		r.enabled[op.Queue] = settings.Retry.Enabled()
 	case queue.Requeue, queue.Return:
-		for _, ids := range op.Ranges {
-			for id := ids.First; id <= ids.Last && m.queues[at] != nil; id++ {
-				neverPauses := op.Kind == queue.Return && (op.Reason == queue.Lost || op.Reason == queue.Released)
-				m.noteReturn(at, id, !r.enabled[at] || neverPauses)
-			}
+		stay := m.moves.stays[at]
+		if stay == nil || stay.hasLeft {
+			return
+		}
+		neverPauses := op.Kind == queue.Return && (op.Reason == queue.Lost || op.Reason == queue.Released)
+		for _, message := range m.queues[op.Queue].named(op) {
+			// The model's times change their clock only when the new group thaws the queue.
+			r.note(message, g.time-stay.shift, !r.enabled[op.Queue] || neverPauses)
 		}
 	}
 }
 
-func (m *simModel) noteReturn(at simPlace, id entry.MessageID, prompt bool) {
-	message := m.queues[at].messages[id]
-	returns := m.retries.returns[message]
+func (r *simRetries) note(message *simMessage, now int64, prompt bool) {
+	returns := r.returns[message]
 	if returns == nil {
-		returns = &simReturns{first: m.groups[at.group].time}
-		m.retries.returns[message] = returns
+		returns = &simReturns{first: now}
+		r.returns[message] = returns
 	}
 	returns.all++
 	if prompt {
@@ -77,16 +79,15 @@ func (m *simModel) noteReturn(at simPlace, id entry.MessageID, prompt bool) {
 	}
 }
 
-// carryReturns gives a relocated message its returns, with their time on the new group's clock.
-func (m *simModel) carryReturns(old, next *simMessage) {
-	was := m.retries.returns[old]
-	if was == nil {
+// shift converts a moved message's returns to the clock of its new group, on which the time is "now".
+func (r *simRetries) shift(message *simMessage, by, now int64) {
+	returns := r.returns[message]
+	if returns == nil {
 		return
 	}
-	passed := m.s.now - time.Duration(was.first-m.groups[old.at.group].clock.ahead)
-	m.retries.returns[next] = &simReturns{m.groups[next.at.group].time - int64(passed+simClockError), was.all, was.prompt}
-	if was.prompt == 0 && passed < simPause {
-		m.retries.carried++
+	returns.first += by
+	if !message.gone && returns.prompt == 0 && time.Duration(now-returns.first) < simPause {
+		r.moved++
 	}
 }
 
@@ -97,7 +98,7 @@ func (m *simModel) notEarly(message *simMessage, d *simDelivery) {
 		return
 	}
 	counted := max(int(d.Acquired), int(d.Deliveries))
-	pauses, passed := counted-returns.prompt, time.Duration(m.groups[d.group].time-returns.first)
+	pauses, passed := counted-returns.prompt, time.Duration(m.groups[m.queues[d.Queue].group].time-returns.first)
 	if counted > returns.all || passed < time.Duration(pauses)*simPause {
 		m.s.fatalf("%s counts %d of %d logged returns and is delivered %v after the first, want %d pauses of %v",
 			message.content, counted, returns.all, passed, pauses, simPause)

@@ -56,11 +56,12 @@ var (
 //	sim_broker_test.go    a broker's process
 //	sim_life_test.go      a process's lifecycle: start, crash, pause, stop
 //	sim_rebalance_test.go replicas of groups that move from one broker to another
-//	sim_relocate_test.go  queues that are relocated from one group to another
+//	sim_relocate_test.go  queues that move from one group to another; sim_move_run_test.go has their runs
 //	sim_leave_test.go     brokers that are removed, and rejoin as new members
 //	sim_client_test.go    clients and their pending work
 //	sim_publisher_test.go publishers
 //	sim_channel_test.go   consumers
+//	sim_body_test.go      the bodies of their deliveries
 //	sim_question_test.go  counts and read leases; sim_question_run_test.go has a run of its own
 //	sim_producer_test.go  idempotent producers
 //	sim_death_test.go     messages that are rejected or expire
@@ -72,6 +73,7 @@ var (
 //	sim_clock_test.go     wall clocks that are wrong
 //	sim_quorum_test.go    the guarantees of confirms
 //	sim_model_test.go     the reference model
+//	sim_move_test.go      the model of a queue's move
 //	sim_group_test.go     the model's groups
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
 //	sim_part_test.go      a run in which a broker is removed while it is partitioned
@@ -128,7 +130,7 @@ type simCounts struct {
 	repeated, dropped                                                                            int // duplicates published by producers; duplicates dropped by groups
 	checkpoints, installed, unclean, forgotten, dead, deadAgain                                  int
 	crashes, pauses, cuts, stops, transfers, moves, leaders, full, lost, stalls, breaks, torn    int
-	leaves, removed, rehomes, policies, rehomed, carried, carriedDelayed                         int
+	leaves, removed, rehomes, policies, rehomed, located                                         int
 	answers, leased                                                                              int // answers to questions; questions that met a read lease
 	quiescent                                                                                    int // ticks that loops skipped
 	lostEarly                                                                                    int // entries that were applied before their fsync, and then lost

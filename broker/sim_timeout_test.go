@@ -182,7 +182,7 @@ func (t *simTimeouts) pause(of simSource) {
 		}
 	}
 	paused := t.next(func() { t.end(of, active) })
-	ch.p.gateway(of.queue).Call(gateway.NewTimeOut(of.queue, id), func(*gateway.Message) { paused() })
+	ch.gateway(of.queue).Call(gateway.NewTimeOut(of.queue, id), func(*gateway.Message) { paused() })
 }
 
 // end waits for the deliveries that were on their way, requeues all, and detaches the consumer. The client
@@ -202,7 +202,7 @@ func (t *simTimeouts) end(of simSource, c *simConsumer) {
 		delete(t.ending, of)
 	default:
 		c.leaves = true
-		ch.p.gateway(of.queue).Detach(c.ID, t.next(func() {
+		ch.gateway(of.queue).Detach(c.ID, t.next(func() {
 			c.cancelled = true
 			delete(t.ending, of)
 			ch.consume(of.queue, false)
@@ -222,7 +222,7 @@ func (t *simTimeouts) takeBack(of simSource) {
 		ch.unacked--
 		s.model.release(ch, h.simDelivery)
 		if s.now-h.written >= s.plan.consumerTimeout {
-			s.model.held(h.simDelivery).timedOut = &simHold{ch, h.term, h.written}
+			s.model.held(h.simDelivery).timedOut = &simHold{ch, h.group, h.term, h.written}
 		}
 		return true
 	})
@@ -230,7 +230,7 @@ func (t *simTimeouts) takeBack(of simSource) {
 		return
 	}
 	ch.settling++
-	ch.p.gateway(of.queue).Submit(&gateway.Submission{
+	ch.gateway(of.queue).Submit(&gateway.Submission{
 		Ops: queue.AppendReturn(raftgroup.TakeOps(), of.queue, queue.TimedOut, ranges), NoTimeout: true,
 		Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
 		Done:        func(raftgroup.Outcome) { ch.settling-- },

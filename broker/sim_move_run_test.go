@@ -1,0 +1,75 @@
+//go:build !race
+
+package broker
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/replicate"
+)
+
+// simSeedsPerMoveRun scales -sim.seeds down.
+const simSeedsPerMoveRun = 4
+
+// moveOften plays a seed's plan with a move every few hundred milliseconds. Faults wait for the moves' steps.
+func moveOften(t *testing.T, seed uint64) (s *simulation, hash uint64) {
+	plan := drawPlan(seed)
+	plan.groups, plan.rehomes, plan.ambushes, plan.least = max(plan.groups, 2), 20, 3, 8*time.Second
+	plan.hesitates = seed%3 == 0
+	inBubble(t, seed, plan, func(played *simulation) {
+		played.keepMoving(400 * time.Millisecond)
+		s, hash = played, played.run(*simSteps)
+	})
+	return s, hash
+}
+
+func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
+	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
+		t.Run(fmt.Sprintf("seed %d, %s", seed, drawPlan(seed).name), func(t *testing.T) {
+			s, hash := moveOften(t, seed)
+			s.report(hash)
+			moves := s.model.moves
+			t.Logf("%d moves have arrived, %d were cancelled after the freeze; faults by step: %v", moves.arrived, moves.cancelled, moves.struck)
+			if moves.arrived == 0 && *simSeeds <= 10 {
+				t.Error("no queue has moved, want some")
+			}
+		})
+	}
+}
+
+func TestSameSeedGivesSameHistoryOfMoves(t *testing.T) {
+	testsupport.Long(t)
+	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
+		_, first := moveOften(t, seed)
+		if _, again := moveOften(t, seed); again != first {
+			t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
+		}
+	}
+}
+
+func TestSimulatedMovesKeepDelays(t *testing.T) {
+	testsupport.Long(t)
+	plan := simPlan{
+		name: "delays, rehomes", brokers: 3, replicas: 3, founders: 3, queues: 3, groups: 2, rehomes: 20, crash: 20, ambushes: 2,
+		slow: 20 * time.Millisecond, checkpoint: 8 << 10, keep: 1, work: simWork, least: 10 * time.Second, priorities: 2,
+		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
+	}
+	for _, seed := range scaledSeeds(25) {
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
+			inBubble(t, seed, plan, func(s *simulation) {
+				c := &simDelayer{s: s}
+				s.after(0, c.publish)
+				s.keepMoving(600 * time.Millisecond)
+				s.run(0)
+				c.finish()
+				t.Logf("%d delayed messages were confirmed, and %d have moved: %+v", len(c.confirmed), s.model.moves.delayed, s.counts)
+				if *simSeeds <= 10 && s.model.moves.delayed == 0 {
+					t.Error("no delayed message has moved, want some")
+				}
+			})
+		})
+	}
+}
