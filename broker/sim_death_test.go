@@ -166,7 +166,7 @@ func (m *simModel) deadLetter(op *queue.Op, content string) bool {
 // The method "acked" records that a client has acked a message, or received it in no-ack mode.
 func (m *simModel) acked(ch *simChannel, d simDelivery) {
 	message := m.held(d)
-	message.seen, message.acked, message.ackedAt = true, true, ch.p
+	message.seen, message.acked, message.ack = true, true, simHold{by: ch, at: m.s.now}
 }
 
 // The method "held" returns the model's message for a delivery, or nil.

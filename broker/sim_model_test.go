@@ -70,9 +70,9 @@ type simMessage struct {
 	settled bool
 	// settledAt is when the settle was committed.
 	settledAt time.Duration
-	seen      bool        // a client has received the message
-	acked     bool        // a client has acked the message
-	ackedAt   *simProcess // the broker of the client that acked it last
+	seen      bool    // a client has received the message
+	acked     bool    // a client has acked the message
+	ack       simHold // says which channel has acked it last, and when
 	// deadLettered is true once the log has an op that requires the message to be dead-lettered.
 	deadLettered bool
 	time         int64 // when it was enqueued, on the clock of the queue's group
@@ -296,6 +296,8 @@ func (m *simModel) settle(q *simQueue, message *simMessage) {
 	if !message.acked {
 		m.s.fatalf("message %d/%d, %s, is settled, but was neither acked nor dead-lettered", message.queue, message.id, message.content)
 	}
+	// The leader may have dropped the client's broker while the ack was on its way.
+	message.late = message.late || message.ack.by.disturbed(message.ack.at)
 	message.gone, message.settled, message.settledAt = true, true, m.s.now
 	q.live--
 }

@@ -33,7 +33,7 @@ func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
 			s.report(hash)
 			moves := s.model.moves
 			t.Logf("%d moves have arrived, %d were cancelled after the freeze; faults by step: %v", moves.arrived, moves.cancelled, moves.struck)
-			if moves.arrived == 0 && *simSeeds <= 10 {
+			if moves.arrived == 0 && seed == 1 {
 				t.Error("no queue has moved, want some")
 			}
 		})

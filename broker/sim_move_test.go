@@ -160,7 +160,7 @@ func (ms *simMoves) thaw(p *simProcess, at simPlace) {
 // checkLostSettle checks a settle that the queue's new group doesn't learn of. The new group repeats that of a dead
 // letter. An ack may be lost only with its broker, which has then never told its client that the ack is stored.
 func (ms *simMoves) checkLostSettle(message *simMessage, in entry.GroupID) {
-	if !message.deadLettered && (message.ackedAt == nil || !message.ackedAt.dead) {
+	if !message.deadLettered && (!message.acked || !message.ack.by.p.dead) {
 		ms.m.s.fatalf("group %d settles message %d/%d, %s, after it has handed the queue over", in, message.queue, message.id, message.content)
 	}
 }

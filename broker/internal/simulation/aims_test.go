@@ -27,7 +27,7 @@ var aims = []aim{
 	{name: "handover", causes: []string{"stop", "transfer", "drain"}, stepsOnWire: []step{handoverAnnounced, votesAsked, leaderElected}},
 	{
 		name: "move", causes: []string{"move"}, steps: []step{moveAsked, moveFinished},
-		stepsOnWire: []step{queueSealed, queueTakenOver, queueDeparted, messageCarried, queueArrived},
+		stepsOnWire: []step{messageCopied, queueFrozen, queueHandedOver, unackedReported, queueArrived, moveCancelled, queueVacated},
 	},
 	{
 		name: "catch-up", causes: []string{"kill", "power", "isolate"}, followsAbsence: true,

@@ -101,7 +101,7 @@ func (r *run) deleteThroughoutMove(consumer, other *host) error {
 	if err := r.expectBacklog(consumer, "work"); err != nil {
 		return err
 	}
-	isDeleted, err := deleteIfUnused(deleter, "work") // The former group keeps the queue for a minute.
+	isDeleted, err := deleteIfUnused(deleter, "work")
 	if err == nil && !isDeleted {
 		err = errors.New("if-unused is refused after the consumer's end, want the deletion")
 	}
@@ -159,7 +159,7 @@ func TestAMovingQueueDoesNotExpireUnderItsConsumer(t *testing.T) {
 		err = errors.Join(err, r.moveToOtherGroup("work"))
 		r.wait(5 * time.Second)
 		q, countError := worker.QueueDeclarePassive("work", true, false, false, false, nil)
-		const ready = keptMessages - 2 // Each group has given one message to the consumer.
+		const ready = keptMessages - 1 // The consumer holds one.
 		if err = errors.Join(err, countError); err != nil || q.Messages != ready {
 			return fmt.Errorf("the moved queue has %d ready messages (error: %v), want %d", q.Messages, err, ready)
 		}

@@ -76,6 +76,13 @@ func (b *blow) Fault(format string, args ...any) {
 	b.run.Fault("%s", line)
 }
 
+// note is like Fault, for a move of queues. The ledger and the clients don't learn of it, so it excuses nothing.
+func (b *blow) note(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	b.record.CompareAndSwap(nil, &line)
+	b.History.Note("%s", line)
+}
+
 func (r *run) wait(d time.Duration) { r.Rest(d, d) }
 
 // anyHost returns a host that has been switched on.

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
@@ -63,7 +62,6 @@ func (c lateAck) play(r *run) error {
 
 	heal := lateBind{trouble: "cut"}.begin(r, late)
 	err = r.awaitRequeue(c.queue)
-	r.wait(time.Second) // The message follows its queue.
 	requeue := func() error { return nil }
 	if err == nil && c.held {
 		requeue, err = r.holdMessage(c.queue)

@@ -41,20 +41,31 @@ func (b *blow) moveQueue() {
 		groups += b.plan.joiners
 	}
 	queue, further := oneOf(b.random, b.Queues...), 1+b.random.IntN(max(groups-1, 1))
-	b.Fault("an operator asks to move %s by %d groups", queue.Name, further)
+	b.note("an operator asks to move %s by %d groups", queue.Name, further)
 	var found struct{ Group int }
 	if err := b.APIAt(b.peer.Broker, http.MethodGet, "queues/%2F/"+queue.Name, nil, &found); err != nil {
 		b.History.Note("the operator can't see the group of %s: %v", queue.Name, err)
 		return
 	}
 	b.took(moveAsked, b.peer.Name, b.victim.Name)
-	b.request("move", stage.Object{"vhost": "/", "queue": queue.Name, "group": 1 + (found.Group-1+further)%groups})
+	b.send(b.peer, "move", stage.Object{"vhost": "/", "queue": queue.Name, "group": 1 + (found.Group-1+further)%groups})
+}
+
+// sharedMovePause is the longest pause between two moves of a shared queue, in a run whose queues move all the time.
+const sharedMovePause = 4 * time.Second
+
+// keepMovingQueues starts an operator for each shared queue.
+func (r *run) keepMovingQueues() {
+	for _, q := range r.Queues {
+		r.Play("mover", func(a *stage.Actor) { a.KeepMoving("/", q.Name, sharedMovePause, a.Working) })
+	}
 }
 
 // addGroup makes the cluster move queues to a new group. Groups that grow by themselves need only the moves.
 func (b *blow) addGroup() {
 	if b.plan.grows && b.plan.joiners > 0 {
-		b.request("spread", stage.Object{})
+		b.note("an operator asks to spread the queues")
+		b.send(b.peer, "spread", stage.Object{})
 	} else {
 		b.request("settings", stage.Object{"groups": b.plan.groups + 1})
 	}

@@ -25,6 +25,7 @@ type plan struct {
 	storm             time.Duration // how long the phase Stormy lasts
 	stretch           int           // see stage.Pace
 	observed          bool          // events, the firehose and a trace are on
+	movesQueues       bool          // see stage.Stage.MovesQueues
 	troupes           []stage.Troupe
 	configure         func(*broker.Config) // changes each broker's settings; may be nil
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
@@ -41,6 +42,10 @@ const observedEvery = 4
 // In every distantEvery-th seed the brokers are far apart, so that mirrors confirm well before their leaders.
 const distantEvery = 3
 
+// In a third of the seeds the queues move all the time, and faults aim at those moves. That third is independent of the
+// other kinds of seeds.
+const movingEvery = 3
+
 // In the seeds that end in pausingDigit, a partitioned broker sends its clients away.
 const pausingDigit = 7
 
@@ -55,6 +60,7 @@ func drawPlan(seed uint64) plan {
 		stretch:        oneOf(random, 1, 4, 4, 8, 8, 8, 8, 8),
 		storm:          *stormLength,
 		observed:       seed%observedEvery == 0,
+		movesQueues:    (seed+seed/movingEvery)%movingEvery == 1 || *alwaysMoves,
 		grows:          random.IntN(2) == 0,
 	}
 	if seed%distantEvery == 0 {
@@ -105,7 +111,7 @@ func (p *plan) drawAims(random *rand.Rand) {
 		return
 	}
 	for _, a := range aims {
-		chosen := random.IntN(2) == 0
+		chosen := random.IntN(2) == 0 || (a.name == "move" && p.movesQueues)
 		if *onlyAims != "" {
 			chosen = lists(*onlyAims, a.name)
 		}
@@ -165,6 +171,9 @@ func (p plan) String() string {
 	groups := fmt.Sprint(p.groups, " groups")
 	if p.grows {
 		groups += " that grow"
+	}
+	if p.movesQueues {
+		groups += ", moving queues"
 	}
 	return fmt.Sprintf("%d+%d brokers, %s, publish timeout %v, syncs up to %v, pauses times %d, faults up to %v apart: %s; aims: %s",
 		p.founders, p.joiners, groups, p.publishTimeout, p.syncTime, max(p.stretch, 1), p.gap,

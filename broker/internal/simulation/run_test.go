@@ -133,8 +133,11 @@ func (r *run) storm() error {
 }
 
 func (r *run) cast() error {
-	r.Pace = r.pace()
+	r.Pace, r.MovesQueues = r.pace(), r.plan.movesQueues
 	r.Begin(stage.Stormy)
+	if r.MovesQueues {
+		r.keepMovingQueues()
+	}
 	for _, troupe := range r.plan.troupes {
 		troupe.Cast(r.NewActor(troupe.Name))
 	}

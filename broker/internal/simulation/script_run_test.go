@@ -80,7 +80,7 @@ func TestARunFailsIfItPlaysNoneOfItsFaults(t *testing.T) {
 
 // These steps are recognised on the wire, in a log, and on a disk. A change of those could blind the runs.
 func TestAFaultHitsTheBrokerThatTakesItsStep(t *testing.T) {
-	steps := []step{votesAsked, leaderElected, queueSealed, moveFinished, checkpointWritten}
+	steps := []step{votesAsked, leaderElected, queueFrozen, moveFinished, checkpointWritten}
 	victims := make([]string, len(steps))
 	p := smallPlan(ambushPatience)
 	p.stretch = 1

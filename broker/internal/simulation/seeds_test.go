@@ -30,6 +30,7 @@ var (
 	onlyTroupes = flag.String("sim.troupes", "", "play only these kinds of clients, separated by commas")
 	onlyFaults  = flag.String("sim.faults", "", "play only these kinds of faults, separated by commas, or none")
 	onlyAims    = flag.String("sim.aims", "", "aim faults only at these protocols, separated by commas, or none")
+	alwaysMoves = flag.Bool("sim.moves", false, "move queues all the time in every seed")
 	debugLogs   = flag.Bool("sim.debug", false, "add the brokers' debug logs to the history")
 	keepHistory = flag.Bool("sim.keep", false, "save the history of every run, not only of a failed one")
 )

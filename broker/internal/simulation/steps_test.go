@@ -31,11 +31,12 @@ const (
 	unackedReported     step = "a gateway reports its unacked messages"
 	sessionResumed      step = "a gateway resumes its session"
 	moveAsked           step = "an operator asks for a move"
-	queueSealed         step = "a moving queue is sealed"
-	queueTakenOver      step = "a group takes a queue over"
-	queueDeparted       step = "a queue departs from its group"
-	messageCarried      step = "a message follows its queue"
-	queueArrived        step = "a queue's ready messages have arrived"
+	messageCopied       step = "a moving queue's message is copied"
+	queueFrozen         step = "a moving queue is frozen"
+	queueHandedOver     step = "a moving queue is handed over"
+	queueArrived        step = "a moving queue thaws in its new group"
+	moveCancelled       step = "a moving queue thaws in its old group"
+	queueVacated        step = "a group drops what a move has left"
 	moveFinished        step = "a move finishes"
 	entriesRefused      step = "a mirror refuses entries that leave a gap"
 	checkpointOffered   step = "a leader begins to send a checkpoint"
@@ -74,7 +75,8 @@ var (
 	gatewaySteps = map[gateway.Kind]step{gateway.MsgUnacked: unackedReported, gateway.MsgResumed: sessionResumed}
 	// A leader takes these steps when it sends the op to its mirrors, so the op is not committed yet.
 	opSteps = map[queue.Kind]step{
-		queue.Seal: queueSealed, queue.TakeOver: queueTakenOver, queue.Depart: queueDeparted, queue.Arrived: queueArrived,
+		queue.Copy: messageCopied, queue.Freeze: queueFrozen, queue.HandOver: queueHandedOver, queue.Arrived: queueArrived,
+		queue.Unseal: moveCancelled, queue.Vacate: queueVacated,
 		queue.Die: messageDied, queue.Create: queueCreated, queue.Delete: queueDeleted, queue.DeleteOwn: queueDeleted,
 		queue.ClaimProducer: producerClaimed, queue.StoreOffset: offsetStored, queue.StoreInTurn: offsetStored,
 	}
@@ -125,12 +127,9 @@ func overhearOps(payload []byte, took func(step)) {
 	}
 	for batch.NextSubmission() {
 		for op := new(queue.Op); batch.NextOp(op); {
-			switch {
-			case op.Former != 0:
-				took(messageCarried)
-			case op.Kind != queue.Die && op.Death.Sequence != 0:
+			if op.Kind != queue.Die && op.Death.Sequence != 0 {
 				took(letterEnqueued)
-			default:
+			} else {
 				took(opSteps[op.Kind])
 			}
 		}

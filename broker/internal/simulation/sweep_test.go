@@ -124,9 +124,10 @@ func (r *run) sweepQueue(channel *amqp091.Channel, broker string, q *ledger.Queu
 	}
 }
 
-// checkCounts demands empty queues. The totals must balance only in a run without faults, because the
-// leaders keep them in memory.
+// checkCounts demands empty queues. The totals must balance only if each queue has kept its leader and its group,
+// because the leaders keep them in memory: see docs/reference/http-api.md.
 func (r *run) checkCounts() error {
+	hasAllTotals := r.Faults() == 0 && len(r.plan.script) == 0 && !r.plan.movesQueues
 	for _, q := range r.Queues {
 		counts, err := r.counts(q)
 		if err != nil {
@@ -138,11 +139,11 @@ func (r *run) checkCounts() error {
 				removed += n
 			}
 		}
-		if counts.Messages != 0 || (r.Faults() == 0 && removed != counts.Totals.Publish) {
+		if counts.Messages != 0 || (hasAllTotals && removed != counts.Totals.Publish) {
 			return fmt.Errorf("%s has %+v", q.Name, counts)
 		}
 	}
-	if r.Faults() == 0 {
+	if hasAllTotals {
 		r.Reach(countsBalanced)
 	}
 	return nil

@@ -67,8 +67,7 @@ func (ch *channel) deliver(m *amqp.BasicDeliver, content *command) {
 	d := &delivery{command: content, tag: m.DeliveryTag, redelivered: m.Redelivered, from: s}
 	ch.take(d, s.request.NoAck)
 	s.got(d)
-	// Each fault may move the queue, and the new group doesn't count the messages of the old one. A new leader doesn't
-	// count them either, if the channel holds them for several consumers.
+	// After a fault, the leader may have given the broker up, and no longer counts the messages that the channel holds.
 	if held := ch.held(s); s.prefetch > 0 && held > s.prefetch*(1+d.faults) {
 		ch.conn.failf("the consumer %q holds %d messages, but has a prefetch of %d", m.ConsumerTag, held, s.prefetch)
 	}

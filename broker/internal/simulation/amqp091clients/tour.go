@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
@@ -24,6 +25,7 @@ type trip struct {
 	names       int
 	connections []*connection
 	removals    []amqp.Method
+	isOver      atomic.Bool
 }
 
 // tour is a connection of a scene, with a channel in confirm mode. After an error on any of the scene's
@@ -71,6 +73,7 @@ func (t *trip) goesWell() bool {
 
 // end closes the connections, and returns the scene's error. An interruption of one explains the errors of the others.
 func (t *trip) end() (result error) {
+	t.isOver.Store(true)
 	for _, c := range t.connections {
 		if t.goesWell() {
 			c.close()

@@ -3,6 +3,7 @@ package amqp091clients
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -14,11 +15,18 @@ type inbox struct {
 	ended      bool
 }
 
-// queue declares a durable queue, which is deleted after the scene.
+// movePause is the longest pause between two moves of a scene's queue.
+const movePause = 200 * time.Millisecond
+
+// queue declares a durable queue, which is deleted after the scene. It moves during the scene, if the run's queues do.
 func (t *tour) queue(arguments amqp.Table) string {
 	name := t.name()
 	t.call(&amqp.QueueDeclare{Queue: name, Durable: true, Arguments: arguments})
 	t.removals = append(t.removals, &amqp.QueueDelete{Queue: name})
+	if t.MovesQueues && t.goesWell() {
+		vhost := t.login.vhost
+		t.sockets.Go(func() { t.KeepMoving(vhost, name, movePause, func() bool { return !t.isOver.Load() }) })
+	}
 	return name
 }
 

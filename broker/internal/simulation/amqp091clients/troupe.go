@@ -23,6 +23,7 @@ const (
 	gotMessage           stage.Event = "0-9-1: basic.get returns a message"
 	listenedAcrossFault  stage.Event = "0-9-1: a consumer without acks outlasts a fault"
 	readerWentOn         stage.Event = "0-9-1: a stream's reader goes on at its offset"
+	auditedAfterFault    stage.Event = "0-9-1: a moving queue gives the right answer after a fault"
 )
 
 // Troupe plays AMQP 0-9-1.
@@ -30,7 +31,7 @@ var Troupe = stage.Troupe{
 	Name: "amqp091",
 	Events: []stage.Event{
 		confirmedAcrossFault, committedAcrossFault, commitInDoubt, rolledBack, producerWentOn, plainRepeat,
-		unblocked, ackedAcrossFault, recovered, gotMessage, listenedAcrossFault, readerWentOn,
+		unblocked, ackedAcrossFault, recovered, gotMessage, listenedAcrossFault, readerWentOn, auditedAfterFault,
 	},
 	Prepare: prepare,
 	Cast:    cast,
@@ -50,6 +51,9 @@ func cast(a *stage.Actor) {
 	play("consumer", playConsumer)
 	play("listener", playListener)
 	play("tourist", playTourist)
+	if a.MovesQueues {
+		play("auditor", playAuditor)
+	}
 	if len(a.Streams) > 0 {
 		play("reader", playReader)
 	}

@@ -10,7 +10,6 @@
 package mqttclients
 
 import (
-	"net/http"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/ledger"
@@ -62,7 +61,7 @@ func cast(a *stage.Actor) {
 	a.Play("mqtt-tourist", tour)
 	for _, r := range roles {
 		a.Play(r.name, func(a *stage.Actor) {
-			if r.persistent && a.Chance(4) {
+			if r.persistent && (a.Chance(4) || a.MovesQueues) {
 				a.Play("mqtt-operator", func(operator *stage.Actor) { moveQueue(operator, "mqtt-subscription-"+a.Name+"qos1") })
 			}
 			newClient(a, r, own, shared).play()
@@ -80,13 +79,10 @@ func routesForSubscribers(all []*ledger.Route) (routes []*ledger.Route) {
 	return routes
 }
 
-// moveQueue moves a queue between the groups until the storm ends. The cluster may refuse each request.
+// moveQueue moves a queue between the groups until the storm ends.
 func moveQueue(a *stage.Actor, name string) {
 	for a.Working() && a.Phase() == stage.Stormy {
-		request := stage.Object{"vhost": "/", "queue": name, "group": 1 + a.IntN(2)}
-		err := a.API(http.MethodPost, "cluster/move", request, nil)
-		a.History.Note("the answer to move %v is: %v", request, err)
-		if err == nil {
+		if a.Move("/", name) {
 			a.Reach(queueMoved)
 		}
 		a.Rest(time.Second, 4*time.Second)

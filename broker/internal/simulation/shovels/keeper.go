@@ -136,9 +136,7 @@ func (k *keeper) restart(link apitypes.Link) {
 
 // relocateSource moves the source to another group. The link must still pass each message only once.
 func (k *keeper) relocateSource() {
-	if k.Faults() > 0 { // A run without faults has stricter checks, so it gets no relocation.
-		k.ask(request{http.MethodPost, "cluster/move", stage.Object{"vhost": "/", "queue": k.from(), "group": 1 + k.IntN(2)}})
-	}
+	k.Move("/", k.from())
 }
 
 // watchFor publishes and polls for the given time, or until the faults end. If the shovel has deleted itself, watchFor

@@ -80,6 +80,8 @@ type Stage struct {
 	Commits func(broker string)
 	// Pace doesn't change after Preparing.
 	Pace Pace
+	// MovesQueues says that queues move between the groups all through the storm, the troupes' own ones too.
+	MovesQueues bool
 
 	// Brokers lists every broker that may run at some time. The other lists don't change after Preparing.
 	Brokers []Broker
