@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -47,6 +48,31 @@ func TestSameSeedGivesSameHistoryOfMoves(t *testing.T) {
 		if _, again := moveOften(t, seed); again != first {
 			t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
 		}
+	}
+}
+
+// The old group has taken the queue's state by then, and the new group doesn't have the queue yet.
+func TestAPolicyThatChangesDuringTheHandoverApplies(t *testing.T) {
+	testsupport.Long(t)
+	plan := simPlan{
+		name: "a policy, a move", brokers: 3, replicas: 3, founders: 3, queues: 2, groups: 2, rehomes: 1 << 30, policies: 1 << 30, length: 5,
+		slow: 20 * time.Millisecond, checkpoint: 8 << 10, work: simWork, least: 3 * time.Second,
+		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
+	}
+	for seed := range uint64(6) {
+		inBubble(t, seed, plan, func(s *simulation) {
+			s.applied = func(state *queue.Machine) {
+				if s.populated && state.IsFrozen(s.queues[0]) {
+					s.applied = nil
+					s.after(time.Duration(seed)*plan.slow/2, func() { s.limitLength(s.brokers[0].process, true) })
+				}
+			}
+			s.after(2*time.Second, func() { s.relocateTo(s.brokers[0].process, s.queues[0], 3-s.declared[s.queues[0]]) })
+			s.run(0)
+			if s.model.moves.arrived != 1 {
+				t.Errorf("%d queues have moved, want 1", s.model.moves.arrived)
+			}
+		})
 	}
 }
 

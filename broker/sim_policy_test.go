@@ -17,7 +17,10 @@ import (
 // changePolicy sets or clears a policy that limits the first queue's length, as an operator would.
 func (s *simulation) changePolicy(by *simProcess) {
 	s.counts.policies++
-	limit := s.chance(2)
+	s.limitLength(by, s.chance(2))
+}
+
+func (s *simulation) limitLength(by *simProcess, limit bool) {
 	s.tell("%s changes the length policy, set: %v", by.of.name, limit)
 	ops := topology.AppendDeletePolicy(raftgroup.TakeOps(), "/", "short", false)
 	if limit {
@@ -77,7 +80,7 @@ func (s *simulation) obeys() string {
 				info, there := group.State().Queue(id)
 				var record *topology.Queue
 				b.process.broker.metadata.View(func(state *topology.State) { record = state.QueueByID(id) })
-				if there && record != nil && !reflect.DeepEqual(info.Settings.Configured(queueargs.Defaults{}.Settings(record)), info.Settings) {
+				if there && !info.Frozen && record != nil && !reflect.DeepEqual(info.Settings.Configured(queueargs.Defaults{}.Settings(record)), info.Settings) {
 					return fmt.Sprintf("queue %d of group %d at %s has settings %+v, want the settings from the topology", id, g, b.name, info.Settings)
 				}
 			}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -13,7 +14,10 @@ func (s *simulation) rehome(by *simProcess) { s.relocate(by, s.queues[s.random.I
 
 // relocate asks for a queue to move to another group, as an operator would.
 func (s *simulation) relocate(by *simProcess, q entry.QueueID) {
-	to := entry.GroupID(1 + s.random.IntN(s.plan.groups))
+	s.relocateTo(by, q, entry.GroupID(1+s.random.IntN(s.plan.groups)))
+}
+
+func (s *simulation) relocateTo(by *simProcess, q entry.QueueID, to entry.GroupID) {
 	s.counts.rehomes++
 	s.tell("%s asks to relocate queue %d to group %d", by.of.name, q, to)
 	go func() {
@@ -52,6 +56,36 @@ func (s *simulation) keepMoving(d time.Duration) {
 	if s.populated && p != nil && p.ready && !p.paused && !p.stopping {
 		s.rehome(p)
 	}
+	if s.populated && s.chance(4) {
+		s.reconcile(entry.GroupID(1 + s.random.IntN(s.plan.groups)))
+	}
+}
+
+// reconcile lets a group's leader remove what moves have left. A broker does that only once a minute, and only at the
+// second sight. But it may then be slow, so the removal must be safe at any step of a move.
+func (s *simulation) reconcile(g entry.GroupID) {
+	leader := s.leader(g)
+	if leader == nil || !leader.process.ready || leader.process.paused {
+		return
+	}
+	b, group := leader.process.broker, leader.process.groups[g]
+	go func() { _, _ = b.metadata.Reconciler.Reconcile(b.life.Context(), group, nil) }() // A later call tries again.
+}
+
+// dropRemnants reconciles a group that has a frozen queue or copied contents, and describes them. It returns "" if
+// there are none.
+func (s *simulation) dropRemnants() string {
+	moves := &s.model.moves
+	for g := range s.groups() {
+		for _, q := range s.queues {
+			at := simPlace{q, g}
+			if stay := moves.stays[at]; moves.copies[at] != 0 || (stay != nil && stay.frozen) {
+				s.reconcile(g)
+				return fmt.Sprintf("group %d has queue %d as %+v, and copies of epoch %d", g, q, stay, moves.copies[at])
+			}
+		}
+	}
+	return ""
 }
 
 // A step of a move takes milliseconds, so a fault at a random time rarely meets it. tookStep therefore plays one of

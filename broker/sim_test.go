@@ -426,6 +426,9 @@ func (s *simulation) heal() {
 	s.until(time.Minute, "all brokers are connected and all groups have leaders", s.settled)
 	s.ending = true
 	s.until(6*time.Minute, "all work is done", s.done) // A consumer with a prefetch of 1 handles only 40 messages a second.
+	if s.plan.rehomes > 0 {
+		s.until(time.Minute, "the groups have dropped what moves have left", s.dropRemnants)
+	}
 	s.model.final()
 }
 
