@@ -7,6 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
+// orderByKey orders all queues by key. The check expects that only acks remove messages, and that only publishers add
+// them.
+func (p *simPlan) orderByKey() {
+	p.keyed = true
+	p.rejects, p.ttl, p.length, p.policies, p.purges, p.producers = 0, 0, 0, 0, 0, 0
+}
+
 // keyOf returns the key of the message with the given body, or 0 if the message has none.
 func (s *simulation) keyOf(content string) int64 {
 	if !s.plan.keyed {

@@ -19,7 +19,16 @@ const simSeedsPerMoveRun = 4
 func moveOften(t *testing.T, seed uint64) (s *simulation, hash uint64) {
 	plan := drawPlan(seed)
 	plan.groups, plan.rehomes, plan.ambushes, plan.least = max(plan.groups, 2), 20, 3, 8*time.Second
-	plan.hesitates = seed%3 == 0
+	switch seed % 7 {
+	case 2:
+		plan.orderByKey()
+	case 3:
+		plan.retries, plan.returns = true, 3
+	case 4:
+		plan.consumerTimeout, plan.rejects, plan.ttl, plan.length, plan.policies = 700*time.Millisecond, 0, 0, 0, 0
+	case 5, 6:
+		plan.hesitates = true
+	}
 	inBubble(t, seed, plan, func(played *simulation) {
 		played.keepMoving(400 * time.Millisecond)
 		s, hash = played, played.run(*simSteps)

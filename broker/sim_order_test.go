@@ -19,10 +19,9 @@ func TestSimulatedClustersKeepTheOrderOfEachKey(t *testing.T) {
 	}
 	for seed := first; seed < first+uint64(seeds); seed++ {
 		plan := drawPlan(seed)
-		plan.keyed, plan.queues, plan.groups, plan.rehomes, plan.least = true, 2, 2, 3, 5*time.Second
+		plan.orderByKey()
+		plan.queues, plan.groups, plan.rehomes, plan.least = 2, 2, 3, 5*time.Second
 		plan.crash, plan.returns, plan.reopen, plan.work = 4, 10, 20, 5*simWork
-		// The check expects that only acks remove messages, and that only publishers add them.
-		plan.rejects, plan.ttl, plan.length, plan.policies, plan.purges, plan.producers = 0, 0, 0, 0, 0, 0
 		t.Run(fmt.Sprintf("seed %d, %s", seed, plan.name), func(t *testing.T) {
 			s, hash := simulate(t, seed, plan, *simSteps/3)
 			s.report(hash)
