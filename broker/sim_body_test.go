@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -46,7 +47,7 @@ func (ch *simChannel) locate(d simDelivery) {
 	body.isSought = true
 	go func() {
 		group, ref, found := d.via.Locate(ch.p.broker.life.Context(), d.Queue, d.Message)
-		s.posted.post("located "+ch.String(), func() {
+		s.posted.post(fmt.Sprint("located ", ch, d.Queue, d.Message), func() {
 			body.isSought = false
 			body.isFinal = !found || (group == body.group && ref == body.ref)
 			if !body.isFinal {

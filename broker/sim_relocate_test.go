@@ -19,12 +19,14 @@ func (s *simulation) relocate(by *simProcess, q entry.QueueID) {
 
 func (s *simulation) relocateTo(by *simProcess, q entry.QueueID, to entry.GroupID) {
 	s.counts.rehomes++
+	// The end of a broker wakes its requests in a random order, so each posts under a name of its own.
+	request := fmt.Sprint("move ", s.counts.rehomes)
 	s.tell("%s asks to relocate queue %d to group %d", by.of.name, q, to)
 	go func() {
 		ctx, cancel := context.WithTimeout(by.broker.life.Context(), 3*time.Second)
 		defer cancel()
 		moved, err := by.broker.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q}, to)
-		s.posted.post("rehomed "+by.of.name, func() {
+		s.posted.post(request, func() {
 			s.counts.rehomed += len(moved)
 			s.tell("relocation of queue %d to group %d: done %v, error %v", q, to, len(moved) > 0, err)
 		})
