@@ -16,9 +16,10 @@ import (
 const simSeedsPerMoveRun = 4
 
 // moveOften plays a seed's plan with a move every few hundred milliseconds. Faults wait for the moves' steps.
-func moveOften(t *testing.T, seed uint64) (s *simulation, hash uint64) {
+func moveOften(t *testing.T, seed uint64, overlaps bool) (s *simulation, hash uint64) {
 	plan := drawPlan(seed)
 	plan.groups, plan.rehomes, plan.ambushes, plan.least = max(plan.groups, 2), 20, 3, 8*time.Second
+	plan.overlaps = overlaps
 	switch seed % 7 {
 	case 2:
 		plan.orderByKey()
@@ -39,7 +40,7 @@ func moveOften(t *testing.T, seed uint64) (s *simulation, hash uint64) {
 func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
 	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
 		t.Run(fmt.Sprintf("seed %d, %s", seed, drawPlan(seed).name), func(t *testing.T) {
-			s, hash := moveOften(t, seed)
+			s, hash := moveOften(t, seed, seed%3 != 0)
 			s.report(hash)
 			moves := s.model.moves
 			t.Logf("%d moves have arrived, %d were cancelled after the freeze; faults by step: %v", moves.arrived, moves.cancelled, moves.struck)
@@ -53,8 +54,8 @@ func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
 func TestSameSeedGivesSameHistoryOfMoves(t *testing.T) {
 	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
-		_, first := moveOften(t, seed)
-		if _, again := moveOften(t, seed); again != first {
+		_, first := moveOften(t, seed, false)
+		if _, again := moveOften(t, seed, false); again != first {
 			t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
 		}
 	}

@@ -26,6 +26,9 @@ type simPlan struct {
 	crash, pause, cut, stop, stall, breaks, transfer, moves, leaves, rehomes, policies int
 	// ambushes holds the odds that a step of a queue's move draws a fault.
 	ambushes int
+	// overlaps lets several queues move at once. One event then wakes several of a broker's goroutines, which submit
+	// to the same gateway. If the runtime preempts the first one, the seed has another history.
+	overlaps bool
 	// drop, lose and full are the odds that a datagram is dropped, that a link's frame is lost, and
 	// that a link is full and refuses a message. slow is the longest delay of a message.
 	drop, lose, full int

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -18,6 +19,12 @@ func (s *simulation) relocate(by *simProcess, q entry.QueueID) {
 }
 
 func (s *simulation) relocateTo(by *simProcess, q entry.QueueID, to entry.GroupID) {
+	var isBusy bool
+	by.broker.metadata.View(func(state *topology.State) { isBusy = len(state.Registry().Relocating()) > 0 })
+	if (isBusy || s.moving > 0) && !s.plan.overlaps {
+		return
+	}
+	s.moving++
 	s.counts.rehomes++
 	// The end of a broker wakes its requests in a random order, so each posts under a name of its own.
 	request := fmt.Sprint("move ", s.counts.rehomes)
@@ -27,6 +34,7 @@ func (s *simulation) relocateTo(by *simProcess, q entry.QueueID, to entry.GroupI
 		defer cancel()
 		moved, err := by.broker.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q}, to)
 		s.posted.post(request, func() {
+			s.moving--
 			s.counts.rehomed += len(moved)
 			s.tell("relocation of queue %d to group %d: done %v, error %v", q, to, len(moved) > 0, err)
 		})

@@ -114,6 +114,7 @@ type simulation struct {
 	troubled, paused time.Duration
 
 	publishers, channels uint64 // counters for client names
+	moving               int    // the requests for moves that have no answer yet
 	clients              []simClient
 	history              interface {
 		io.Writer

@@ -25,10 +25,7 @@ var aims = []aim{
 		stepsOnWire: []step{leaderMissed, votesAsked, voteAnswered, leaderElected, unackedReported, sessionResumed},
 	},
 	{name: "handover", causes: []string{"stop", "transfer", "drain"}, stepsOnWire: []step{handoverAnnounced, votesAsked, leaderElected}},
-	{
-		name: "move", causes: []string{"move"}, steps: []step{moveAsked, moveFinished},
-		stepsOnWire: []step{messageCopied, queueFrozen, queueHandedOver, unackedReported, queueArrived, moveCancelled, queueVacated},
-	},
+	moveAim,
 	{
 		name: "catch-up", causes: []string{"kill", "power", "isolate"}, followsAbsence: true,
 		stepsOnWire: []step{entriesRefused, checkpointOffered, checkpointSent, checkpointInstalled},
@@ -38,6 +35,11 @@ var aims = []aim{
 	{name: "transaction", steps: []step{commitSent}},
 	{name: "declare", stepsOnWire: []step{queueCreated, queueDeleted}},
 	{name: "stream", stepsOnWire: []step{producerClaimed, offsetStored}},
+}
+
+var moveAim = aim{
+	name: "move", causes: []string{"move"}, steps: []step{moveAsked, moveFinished},
+	stepsOnWire: []step{messageCopied, queueFrozen, queueHandedOver, unackedReported, queueArrived, moveCancelled, queueVacated},
 }
 
 // joinAim belongs to each join of a script.
@@ -144,12 +146,16 @@ func (r *run) took(s step, taker, peer string) {
 	}
 }
 
-// stepEvents returns an event for each step at which a fault can aim. A long run must recognise them all.
+// stepEvents returns an event for each step at which a fault can aim. A long run must recognise them all,
+// and must hit each step of a move with a fault.
 func stepEvents() (events []stage.Event) {
 	for _, a := range append(slices.Clone(aims), joinAim) {
 		for _, s := range slices.Concat(a.steps, a.stepsOnWire) {
 			events = append(events, s.seen())
 		}
+	}
+	for _, s := range slices.Concat(moveAim.steps, moveAim.stepsOnWire) {
+		events = append(events, s.hit())
 	}
 	return events
 }

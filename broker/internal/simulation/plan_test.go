@@ -111,7 +111,7 @@ func (p *plan) drawAims(random *rand.Rand) {
 		return
 	}
 	for _, a := range aims {
-		chosen := random.IntN(2) == 0 || (a.name == "move" && p.movesQueues)
+		chosen := random.IntN(2) == 0
 		if *onlyAims != "" {
 			chosen = lists(*onlyAims, a.name)
 		}
@@ -122,6 +122,11 @@ func (p *plan) drawAims(random *rand.Rand) {
 		if chosen && (p.founders > 1 || len(a.steps) > 0) {
 			p.aims = append(p.aims, a)
 		}
+	}
+	if p.movesQueues && *onlyAims == "" { // Half of the aimed faults then wait for a move. The movers cause those.
+		atMoves := moveAim
+		atMoves.causes = nil
+		p.aims = append(p.aims, slices.Repeat([]aim{atMoves}, max(len(p.aims), 1))...)
 	}
 }
 
@@ -159,6 +164,8 @@ func faultName(f fault) string         { return f.name }
 func aimName(a aim) string             { return a.name }
 func troupeName(t stage.Troupe) string { return t.Name }
 
+func haveSameName(a, b aim) bool { return a.name == b.name }
+
 func joinNames[T any](all []T, name func(T) string) string {
 	var names []string
 	for _, element := range all {
@@ -177,5 +184,5 @@ func (p plan) String() string {
 	}
 	return fmt.Sprintf("%d+%d brokers, %s, publish timeout %v, syncs up to %v, pauses times %d, faults up to %v apart: %s; aims: %s",
 		p.founders, p.joiners, groups, p.publishTimeout, p.syncTime, max(p.stretch, 1), p.gap,
-		joinNames(p.faults, faultName), joinNames(p.aims, aimName))
+		joinNames(p.faults, faultName), joinNames(slices.CompactFunc(slices.Clone(p.aims), haveSameName), aimName))
 }
