@@ -86,6 +86,43 @@ func TestAPolicyThatChangesDuringTheHandoverApplies(t *testing.T) {
 	}
 }
 
+// Regression: the broker resumed its session in the old group before it knew of the move's end, and that group
+// cancelled its consumers.
+func TestAConsumerOutlastsAPartitionDuringItsQueuesMove(t *testing.T) {
+	plan := simPlan{
+		name: "a partition, a move", brokers: 3, replicas: 3, founders: 3, queues: 2, groups: 2, rehomes: 1 << 30,
+		slow: 2 * time.Millisecond, checkpoint: 8 << 10, work: simWork, least: 9 * time.Second, rest: 300 * time.Millisecond,
+		usual: "majority", quorums: []replicate.Quorum{replicate.QuorumMajority},
+	}
+	for seed := range uint64(3) {
+		inBubble(t, seed, plan, func(s *simulation) {
+			s.after(2*time.Second, func() { s.isolateInMove(s.brokers[seed]) })
+			s.run(0)
+		})
+	}
+}
+
+// isolateInMove gives a broker a consumer, moves its queue, and isolates the broker once the new group has the queue.
+func (s *simulation) isolateInMove(victim *simBroker) {
+	q := s.queues[0]
+	victim.process.newChannel().consume(q, false)
+	s.relocateTo(victim.process, q, 3-s.declared[q])
+	s.applied = func(state *queue.Machine) {
+		if info, _ := state.Queue(q); !info.Arriving {
+			return
+		}
+		s.applied = nil
+		s.after(3*s.plan.slow, func() {
+			for _, other := range s.brokers {
+				s.network.cut[[2]string{victim.name, other.name}] = other != victim
+				s.network.cut[[2]string{other.name, victim.name}] = other != victim
+			}
+			s.network.troubled()
+		})
+		s.after(6*time.Second, func() { s.reconcile(s.declared[q]) })
+	}
+}
+
 func TestSimulatedMovesKeepDelays(t *testing.T) {
 	testsupport.Long(t)
 	plan := simPlan{

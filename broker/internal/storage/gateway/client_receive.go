@@ -66,12 +66,7 @@ func (c *Client) Receive(from string, m *Message) {
 		}
 		c.takeResults(m)
 	case MsgCancelled:
-		cancelled := c.mu.consumers.all[m.Consumer.ID]
-		c.mu.consumers.remove(m.Consumer.ID)
-		c.mu.Unlock()
-		if cancelled != nil {
-			cancelled.tellCancelled()
-		}
+		c.cancelAndUnlock(m.Consumer.ID, nil)
 	case MsgTurn:
 		c.mu.consumers.turnChanged(m)
 		c.mu.Unlock()

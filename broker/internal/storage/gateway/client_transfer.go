@@ -48,6 +48,28 @@ func (c *Client) repeatSoon(w *call) {
 	})
 }
 
+// cancelAndUnlock ends a consumer that the leader has cancelled. REQUIRES: mu held.
+//
+// A partitioned broker may resume its session in a group that has dropped a moved queue, before its topology shows
+// that move. The queue is still held here then. So the cancellation waits for the end of the hold, and has no effect if
+// passOn has taken the consumer away by then.
+func (c *Client) cancelAndUnlock(id queue.ConsumerID, released *move) {
+	cancelled := c.mu.consumers.all[id]
+	if mv := c.detour(c.queueOf(id), released); cancelled != nil && mv != nil && mv.isHeld() {
+		c.mu.Unlock()
+		mv.follow(func(_ *Client, released *move) {
+			c.mu.Lock()
+			c.cancelAndUnlock(id, released)
+		})
+		return
+	}
+	c.mu.consumers.remove(id)
+	c.mu.Unlock()
+	if cancelled != nil {
+		cancelled.tellCancelled()
+	}
+}
+
 // passOn gives another Client a queue's consumers, unacked messages and pending calls. That Client reports them to its
 // leader. The Client c drops the deliveries that it gets for those consumers from now on, as after a broken lane.
 // The last argument is the epoch of Config.Pause in which the queue's hold began.
