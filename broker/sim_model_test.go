@@ -343,6 +343,7 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	if n := len(message.holds); n > 0 && message.holds[n-1].by == ch && !ch.closed {
 		s.fatalf("%s gets %d/%d %s in term %d, although the same channel has held the message since %v", ch, d.Queue, d.Message, message.content, term, message.holds[n-1].at)
 	}
+	m.notAcked(ch, message, excused)
 	// A paused broker may still deliver a message that expired during the pause. A new leader may
 	// deliver a message that the previous leader dead-lettered.
 	crossed := !message.acked && s.now <= message.settledAt+simOnItsWay
@@ -375,6 +376,17 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	m.keyed(ch, message, d)
 	m.notEarly(message, &d)
 	m.cameBack(message, &d)
+}
+
+// notAcked checks that nothing overtakes an ack from a healthy broker, not even the end of its channel.
+func (m *simModel) notAcked(ch *simChannel, message *simMessage, excused bool) {
+	ack := message.ack
+	if !message.acked || excused || message.late || message.given > 1 || ch.disturbed(m.s.now-simExcuse) {
+		return
+	}
+	if !ack.by.disturbed(message.first-simExcuse) && ack.by.p.of.bumpy < message.first {
+		m.s.fatalf("%s gets %d/%d %s, although %s has acked it at %v", ch, message.queue, message.id, message.content, ack.by, ack.at)
+	}
 }
 
 // ordered checks that a consumer gets first deliveries in order, for each publisher and priority.
