@@ -35,7 +35,7 @@ func TestAckQuorumAboveCopyCountIsRefused(t *testing.T) {
 		c.Send(1, m)
 	}
 	declare(int32(6))
-	c.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the 5 replicas of its group")
+	c.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 6 of queue 'q' in vhost '/' is above the cluster's limit of 5 replicas")
 	c.OpenChannel(1)
 	declare("most")
 	if m := bt.Receive[*amqp.ChannelClose](c, 1); m.ReplyCode != 406 || !strings.Contains(m.ReplyText, "x-ack-quorum") {

@@ -23,7 +23,7 @@ func TestQuorumsAndTransfersUseOnlyGroupMembers(t *testing.T) {
 	four := &amqp.QueueDeclare{Queue: "four"}
 	bt.AckQuorum(4)(four)
 	p.Send(1, four)
-	p.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 4 of queue 'four' in vhost '/' is above the 3 replicas of its group")
+	p.ExpectChannelError(406, "PRECONDITION_FAILED - ack quorum 4 of queue 'four' in vhost '/' is above the cluster's limit of 3 replicas")
 	p = bt.Confirming(t, c.Address(outsider))
 	p.Declare("all", bt.AckQuorum("all"))
 	p.Publish("", "all", "0")

@@ -121,11 +121,11 @@ func checkMatch(arguments amqp.Table) *amqp.Error {
 	}
 }
 
-// CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds its group's number of
-// replicas.
+// CheckAckQuorum returns 406 if the queue's numeric ack quorum exceeds the given number of replicas. At a
+// small standby site, that number is higher than the replicas that a group has.
 func CheckAckQuorum(q *Queue, replicas int) *amqp.Error {
 	if n, err := strconv.Atoi(q.AckQuorum); err == nil && n > replicas {
-		return amqp.PreconditionFailed("ack quorum %d of %s is above the %d replicas of its group", n, describe(QueueKind, q.Vhost, q.Name), replicas)
+		return amqp.PreconditionFailed("ack quorum %d of %s is above the cluster's limit of %d replicas", n, describe(QueueKind, q.Vhost, q.Name), replicas)
 	}
 	return nil
 }

@@ -231,7 +231,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 	wantRefusal(t, "dlx", CheckNewQueue(&Queue{Vhost: "/", Name: "q", Arguments: T{"x-dead-letter-exchange": int32(1)}}), 406, channelFatal,
 		"PRECONDITION_FAILED - invalid type 'signedint' for arg 'x-dead-letter-exchange' in queue 'q' in vhost '/'")
 	wantRefusal(t, "ack quorum", CheckAckQuorum(&Queue{Vhost: "/", Name: "q", AckQuorum: "4"}, 3), 406, channelFatal,
-		"PRECONDITION_FAILED - ack quorum 4 of queue 'q' in vhost '/' is above the 3 replicas of its group")
+		"PRECONDITION_FAILED - ack quorum 4 of queue 'q' in vhost '/' is above the cluster's limit of 3 replicas")
 }
 
 func TestBehaviour03InvalidQuorumQueue(t *testing.T) {

@@ -153,7 +153,7 @@ func (k AckQuorums) parseHeader(field amqp.RawField) (replicate.Quorum, error) {
 	case !ok || n < 1:
 		return 0, amqp.PreconditionFailed("invalid %s header: it must be leader, majority, all or a number of replicas from 1 to %d", AckQuorumKey, k.highest)
 	case n > int64(k.highest):
-		return 0, amqp.PreconditionFailed("%s header %d is above the %d replicas of the queue", AckQuorumKey, n, k.highest)
+		return 0, amqp.PreconditionFailed("%s header %d is above the cluster's limit of %d replicas", AckQuorumKey, n, k.highest)
 	case n > int64(k.replicas):
 		return replicate.QuorumAll, nil
 	case n == 1:

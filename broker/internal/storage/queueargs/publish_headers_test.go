@@ -31,7 +31,7 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 		{int32(1), atLeader, ""}, {int64(3), 3, ""}, {uint8(5), 5, ""}, {int16(2), 2, ""},
 		{"most", 0, "invalid x-ack-quorum header: it must be leader, majority, all or a number of replicas from 1 to 5"},
 		{"", 0, "invalid"}, {int32(0), 0, "invalid"}, {int32(-1), 0, "invalid"}, {true, 0, "invalid"}, {nil, 0, "invalid"}, {2.5, 0, "invalid"},
-		{int64(6), 0, "x-ack-quorum header 6 is above the 5 replicas of the queue"}, {"6", 0, "x-ack-quorum header 6 is above"},
+		{int64(6), 0, "x-ack-quorum header 6 is above the cluster's limit of 5 replicas"}, {"6", 0, "x-ack-quorum header 6 is above"},
 	} {
 		p := amqp.Properties{ContentType: "text", Headers: amqp.Table{"a": "b", AckQuorumKey: r.value}}
 		raw := p.Append(nil)
