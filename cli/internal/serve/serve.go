@@ -107,6 +107,9 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 		return context.Canceled
 	case err != nil && wanted.Err() != nil:
 		return nil
+	case errors.Is(err, broker.ErrRemoved) && !staysUp(config, err): // A supervisor must not restart it, as below.
+		ui.Say(c, "%v; %s", err, rejoinHint)
+		return nil
 	case err != nil:
 		return startError(err)
 	}
@@ -159,10 +162,12 @@ func startError(err error) error {
 	return &exit.Error{Code: code, Err: err, Hint: hint}
 }
 
+const rejoinHint = "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join"
+
 func startAdvice(err error) (code int, hint string) {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
-		return exit.Usage, "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join"
+		return exit.Usage, rejoinHint
 	case errors.As(err, new(broker.Superseded)):
 		return exit.Refused, "save those messages with mirrormq salvage --data DIR FILE. Then empty the data directory, and run mirrormq serve --standby --join"
 	case errors.Is(err, broker.ErrLost):
