@@ -184,7 +184,8 @@ type Config struct {
 	Founders string
 	// Discover is this broker's backbone address, with a numbered host such as mq-0.brokers:6222. It
 	// replaces Cluster: the brokers have this name and address, with the numbers 0 to ClusterSize - 1.
-	// A broker with a higher number joins them.
+	// A broker with a higher number joins them. With Standby and Join, these brokers are one of two sites, and found
+	// no cluster: an empty one joins as an active broker if its own site is the active one, and otherwise as a standby.
 	Discover    string
 	ClusterSize int
 	// Join lists backbone addresses of a running cluster. A broker with an empty data directory joins
@@ -340,7 +341,7 @@ func (c Config) withOpened() (Config, error) {
 // address. It returns none if the broker is alone or has not joined yet.
 func (c Config) peers(logger *slog.Logger) (map[string]string, error) {
 	peers, err := datadir.Peers(c.dataDirectory(), c.Name, c.Cluster, len(c.Join) > 0 || c.Discover != "", logger)
-	if err != nil || len(c.Join) == 0 || c.NATS != "" {
+	if err != nil || len(c.Join) == 0 || c.NATS != "" || c.Discover != "" {
 		return peers, setting.AboutFlag("data", err)
 	}
 	if len(peers) == 0 {

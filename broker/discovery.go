@@ -30,8 +30,8 @@ func (c Config) withDiscovered() (Config, error) {
 	inName := strings.LastIndexByte(c.Name, '@') + 1
 	nameLabel, _, _ := strings.Cut(c.Name[inName:], ".")
 	switch {
-	case c.clustered() || c.NATS != "":
-		return c, setting.Errorf("discover", "discover: it can't be combined with cluster, join or nats")
+	case len(c.Cluster) > 0 || (len(c.Join) > 0 && !c.Standby) || c.NATS != "":
+		return c, setting.Errorf("discover", "discover: it can't be combined with cluster, join or nats; only a standby takes join too")
 	case !isHostAndPort(host, port) || stem == "" || label != stem+strconv.Itoa(own) || own >= maxClusterSize:
 		return c, setting.Errorf("discover", "discover %q: write this broker's HOST:PORT, with a number from 0 to %d, as in mq-0.brokers:6222",
 			c.Discover, maxClusterSize-1)

@@ -81,6 +81,9 @@ func (c Config) beginsAlone() bool {
 // enterCluster joins a cluster or begins one alone, if the broker must. It precedes the reading of the layout.
 func (f *founder) enterCluster(ctx context.Context, endpoint *membership.Endpoint) (err error) {
 	switch {
+	case f.config.Discover != "" && len(f.config.Join) > 0 && datadir.IsNew(f.config.dataDirectory()):
+		f.life.SetNotReady("neither site has admitted this broker yet")
+		err = setting.AboutFlag("join", f.gate.awaitOthers(func() error { return endpoint.JoinActiveSite(ctx, f.config.Join, f.incarnation()) }))
 	case f.config.mustJoin():
 		f.life.SetNotReady("the cluster has not admitted this broker yet")
 		err = setting.AboutFlag("join", f.gate.awaitOthers(func() error { return endpoint.Join(ctx, f.config.Join, f.incarnation()) }))

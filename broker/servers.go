@@ -62,7 +62,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
 		ClusterAdmin: source.Admin, Messages: source.Backlog, Offsets: source.Offsets,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
-		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started,
+		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
 		CORS: httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
 	})

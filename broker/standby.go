@@ -29,7 +29,7 @@ type Takeover = apitypes.Takeover
 // Salvaged describes the result of Salvage.
 type Salvaged = survivor.Salvaged
 
-// Salvage writes a backup of the messages that a lost site has stored after its standby's cut, and that still wait
+// Salvage writes a backup of the messages that a lost site has stored but its standby never got, and that still wait
 // in their queues. It needs at least one of that site's brokers.
 func Salvage(survivors []*Survivor, t *Takeover, w io.Writer) (Salvaged, error) {
 	return survivor.Salvage(survivors, t, BuildVersion, w)
@@ -57,15 +57,33 @@ func (b *Broker) takeRole() error {
 			return err
 		}
 		b.logger.Warn("this standby takes over from the active site", "complete up to", r.Cut.At)
-		return errors.Join(survivor.Promote(data, store, r), store.Close())
+		return errors.Join(survivor.Promote(data, store, r, b.logger), store.Close())
 	case r.Rejoin != nil:
-		c.Join, c.Cluster, c.Standby = r.Rejoin.At, nil, false
+		c.Join, c.Standby = r.Rejoin.At, false
+		if c.Discover == "" { // A discovered broker takes its own address from that list.
+			c.Cluster = nil
+		}
 		setDefault(&c.Backbone, r.Rejoin.Backbone)
 		return standby.SetAside(data, r, b.logger)
 	case r.Takeover != nil:
 		return Superseded{Takeover: r.Takeover}
 	}
 	return nil
+}
+
+// awaitRoomToRejoin keeps a former standby from joining the promoted one with too little disk space.
+// The callback returns the bytes that are left until the disk alarm.
+func (f *founder) awaitRoomToRejoin(ctx context.Context, room func() int64) error {
+	data := f.config.dataDirectory()
+	r, err := standby.ReadRecord(data)
+	if err != nil || r.Rejoin == nil {
+		return err
+	}
+	return standby.AwaitRoom(ctx, data, r, room, func(reason string) {
+		f.logger.Warn(reason)
+		f.life.SetNotReady(reason)
+		f.gate.refuseQuietly()
+	})
 }
 
 // openSite creates b.site. REQUIRES: the broker is a member of its cluster.
@@ -76,7 +94,13 @@ func (b *Broker) openSite() error {
 		r = standby.Record{}
 		err = r.Write(data)
 	}
-	b.site = standby.New(standby.Config{Life: b.life, Layout: b.layout, Data: data, Log: b.log, Clock: b.config.Clock, Logger: b.logger}, r)
+	b.site = standby.New(standby.Config{
+		Life: b.life, Layout: b.layout, Data: data, Log: b.log, Clock: b.config.Clock, Logger: b.logger, StreamBytes: b.usage.streamBytes,
+		Disk: func() (free, limit int64) {
+			now := b.alarms.Resources()
+			return now.DiskFree, now.DiskFreeLimit
+		},
+	}, r)
 	b.beganAsStandby = b.layout.StandsBy()
 	return err
 }
@@ -100,6 +124,7 @@ func (b *Broker) awaitRole(ctx context.Context) error {
 		if err := b.site.StandBy(ctx); err != nil {
 			return err
 		}
+		b.life.EndStandby()
 	}
 	b.life.Run(b.restartAsStandby)
 	return b.founder.awaitFounders(ctx, b.cluster, b.member)

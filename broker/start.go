@@ -101,6 +101,9 @@ func (b *Broker) start(ctx context.Context) (err error) {
 
 // openCluster reads or joins the cluster, and opens its groups. It takes the addresses that the operator has listed.
 func (b *Broker) openCluster(ctx context.Context, configured map[string]string) (err error) {
+	if err := b.founder.awaitRoomToRejoin(ctx, b.alarms.DiskRoom); err != nil {
+		return err
+	}
 	b.endpoint = b.newEndpoint(b.certificates.cluster)
 	if b.layout, err = b.openLayout(ctx, b.endpoint, b.log); err != nil {
 		return err

@@ -52,6 +52,22 @@ func (u *queueUsage) diskUses(ctx context.Context) (all []alarms.DiskUse) {
 	return all
 }
 
+// streamBytes implements standby.Config.StreamBytes.
+func (u *queueUsage) streamBytes(ctx context.Context, id entry.GroupID) int64 {
+	g := u.groups.Get(id)
+	if g == nil {
+		return 0
+	}
+	bytes, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() (bytes uint64) {
+		for q := range g.State().UnsortedQueues() {
+			stream, _ := g.State().Stream(q, "")
+			bytes += stream.Bytes
+		}
+		return bytes
+	})
+	return int64(bytes)
+}
+
 // queueLengths implements room.Config.Lengths.
 func (u *queueUsage) queueLengths(ctx context.Context, group entry.GroupID, queues []entry.QueueID) ([]int, error) {
 	lengths := make([]int, len(queues))

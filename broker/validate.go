@@ -168,7 +168,7 @@ func (c Config) validateJoin(refuse func(flag, format string, args ...any)) {
 	if len(c.Join) == 0 {
 		return
 	}
-	if len(c.Cluster) > 0 {
+	if len(c.Cluster) > 0 && c.Discover == "" {
 		refuse("cluster", "cluster and join: give only one of them; "+
 			"use cluster to create a new cluster, or join to enter a running one")
 	}

@@ -80,6 +80,19 @@ func (l *Log) LiveEntries(id entry.GroupID, after, upto uint64, fn func(index ui
 	}
 }
 
+// LiveBytes returns the size of the records that LiveEntries lists above the given index.
+func (l *Log) LiveBytes(id entry.GroupID, after uint64) (bytes int64) {
+	l.LiveEntries(id, after, math.MaxUint64, func(index uint64) bool {
+		l.mu.RLock()
+		defer l.mu.RUnlock()
+		if at, err := l.locateLocked(id, index); err == nil {
+			bytes += int64(at.size)
+		}
+		return true
+	})
+	return bytes
+}
+
 func (l *Log) liveWithin(dst []uint64, id entry.GroupID, chunk, after, upto uint64) []uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

@@ -193,6 +193,7 @@ type dispatchQueue struct {
 	unackedChanged   bool          // the queue is listed in unackedReports.changed
 	proposed         totals        // changes of the unacked count that are proposed but not yet applied; negative values wrap around
 	proposedCapacity uint64        // how many more messages the consumers could receive, as last reported to the log
+	inherited        inheritedRoom // after a standby site's takeover
 
 	paused uint64 // the number of messages with the owner "pausing"
 

@@ -208,5 +208,10 @@ func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
 
 // Inherit marks the messages of all entries up to an index as redelivered, also delayed ones. Call it if the log
 // may have lost entries after that index, as after a standby site's takeover. The lost entries may have recorded
-// deliveries of any earlier message.
-func (d *Dispatcher) Inherit(index uint64) { d.lostUpTo = index }
+// deliveries of any earlier message. Those messages don't count towards a length limit either.
+func (d *Dispatcher) Inherit(index uint64) {
+	d.lostUpTo = index
+	for _, dq := range d.queues {
+		dq.measureInherited(index)
+	}
+}

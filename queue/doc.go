@@ -117,6 +117,7 @@
 //	a late step of a relocation is refused          handover.go
 //	a producer's retry follows a relocation         producer_epochs.go, former_producers.go
 //	a deleted queue is recreated after a crash      recreate.go
+//	a promoted standby keeps acked messages         tail.go, tail_revive.go, inherited_room.go
 //	an auto-delete queue gets its first consumer    auto_delete.go
 //	a stream gets a chunk, or loses a segment       stream.go: streamWriter.seal, streamWriter.trim
 //

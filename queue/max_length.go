@@ -62,7 +62,9 @@ func (ur *unackedReports) subtractBytes(dq *dispatchQueue, id uint64) {
 
 // tooLong reports whether the ready messages exceed the queue's limits.
 func (dq *dispatchQueue) tooLong() bool {
-	return dq.state.settings.exceededBy(dq.ready(), dq.state.bodyBytes-dq.unackedBytes)
+	room := dq.extraRoom()
+	counted := totals{dq.ready(), dq.state.bodyBytes - dq.unackedBytes}.minus(room.messages, room.bytes)
+	return dq.state.settings.exceededBy(counted.messages, counted.bytes)
 }
 
 // checkLength adds a drop-head queue to the list for dropHeads, if the queue is too long.
@@ -141,9 +143,10 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 			continue // The queue was deleted.
 		}
 		// "known" is the machine's totals plus the reports that are proposed but not applied yet (dq.proposed).
-		// "actual" covers all messages that have an owner, that is, all that are not ready.
+		// "actual" covers all messages that have an owner, that is, all that are not ready, and the extra room.
 		known := totals{dq.state.unacked.messages + dq.proposed.messages, dq.state.unacked.bytes + dq.proposed.bytes}
-		actual := totals{uint64(dq.owners.live), dq.unackedBytes}
+		room := dq.extraRoom()
+		actual := totals{uint64(dq.owners.live) + room.messages, dq.unackedBytes + room.bytes}
 		// A report holds the difference. A negative one wraps around, and the conversion to int64 restores it.
 		messages, bytes := actual.messages-known.messages, actual.bytes-known.bytes
 		capacity := dq.capacity()

@@ -111,6 +111,7 @@ func (d *Dispatcher) settingsChanged(q entry.QueueID) {
 			return true
 		})
 	}
+	dq.measureInherited(d.lostUpTo)
 	// If the queue refuses publishes when it is full, the leader must report the new totals to the log.
 	d.reports.noteChange(dq)
 }

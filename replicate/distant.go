@@ -3,7 +3,9 @@ package replicate
 import (
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 )
 
 // A distant member is a learner behind a connection with low bandwidth and high latency, here called its line.
@@ -25,6 +27,7 @@ type distantMember struct {
 	heartbeat *raftpb.Message
 	append    *messageBox // the header of the waiting append, with the position before its entries; or nil
 	entries   []*raftpb.Entry
+	skipsTo   uint64 // see SkipLog
 }
 
 // SetDistant names the distant members. REQUIRES: Config.HasRoom is set, unless there are none.
@@ -39,6 +42,17 @@ func (n *Node) SetDistant(ids []uint64) {
 
 // IsDistant reports whether SetDistant has named a member.
 func (n *Node) IsDistant(id uint64) bool { return n.distantMember(id) != nil }
+
+// SkipLog makes this leader bring a distant member up to date with a snapshot, although the log may still have the
+// entries. The snapshot needs less of the member's disk if most of their messages are gone.
+func (n *Node) SkipLog(id uint64) {
+	if d := n.distantMember(id); d != nil && n.role == Leader {
+		d.skipsTo = n.applied.Index
+	}
+}
+
+// awaitsSnapshot reports whether SkipLog still withholds the entries from a member whose log matches up to an index.
+func (d *distantMember) awaitsSnapshot(match uint64) bool { return d != nil && match < d.skipsTo }
 
 func (n *Node) distantMember(id uint64) *distantMember {
 	for _, d := range n.distant {
@@ -96,6 +110,9 @@ func (n *Node) sendToDistant() {
 		if !n.isReplicating(d.id) {
 			d.entries = nil
 		}
+		if d.skipsTo > 0 {
+			n.raft.WithProgress(d.withholdEntries)
+		}
 		// An append without entries is small, so it goes out even if the line is full.
 		for d.append != nil && (len(d.entries) == 0 || n.config.HasRoom(d.id)) {
 			n.config.Transport.Send([]*raftpb.Message{d.nextPiece()})
@@ -104,6 +121,17 @@ func (n *Node) sendToDistant() {
 			n.config.Transport.Send([]*raftpb.Message{d.heartbeat})
 			d.heartbeat = nil
 		}
+	}
+}
+
+// withholdEntries takes a member's progress. It drops the waiting entries until the snapshot of SkipLog has arrived.
+func (d *distantMember) withholdEntries(id uint64, _ raft.ProgressType, p tracker.Progress) {
+	switch {
+	case id != d.id:
+	case d.awaitsSnapshot(p.Match):
+		d.entries = nil
+	default:
+		d.skipsTo = 0
 	}
 }
 

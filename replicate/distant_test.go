@@ -124,3 +124,21 @@ func TestAFormerLeaderSendsADistantMemberNothing(t *testing.T) {
 	flush(t, l.leader)
 	l.expectAtTick("after another member was elected")
 }
+
+func TestADistantMemberThatSkipsTheLogNeedsASnapshotAndGetsNoEntries(t *testing.T) {
+	c := newCluster(t, 3, Config{HasRoom: func(uint64) bool { return true }})
+	leader := c.elect(t)
+	n := leader.node
+	n.SetDistant([]uint64{3})
+	propose(t, leader, "consumed")
+	c.exchange(t, 1, 2)
+	if behind := n.NeedSnapshot(nil); len(behind) > 0 {
+		t.Fatalf("the members %v need a snapshot, want none while the log has their entries", behind)
+	}
+	n.SkipLog(3)
+	d := n.distantMember(3)
+	n.raft.WithProgress(d.withholdEntries)
+	if behind := n.NeedSnapshot(nil); len(behind) != 1 || len(d.entries) > 0 {
+		t.Errorf("the members %v need a snapshot, and %d entries wait, want member 3 and no entry", behind, len(d.entries))
+	}
+}

@@ -46,7 +46,8 @@ func (n *Node) NeedSnapshot(dst []uint64) []uint64 {
 	// The log has dropped its entries up to the floor. p.Next is the next entry that a member needs.
 	floor := n.storage.terms.floor().Index
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if _, sending := n.snapshots[id]; !sending && id != n.config.ID && p.Next <= floor && n.isReachable(id) {
+		isBehind := p.Next <= floor || n.distantMember(id).awaitsSnapshot(p.Match)
+		if _, sending := n.snapshots[id]; !sending && id != n.config.ID && isBehind && n.isReachable(id) {
 			dst = append(dst, id)
 		}
 	})

@@ -273,7 +273,7 @@ func TestOpenBeyondTheTargetDiscardsWhatWasFetched(t *testing.T) {
 	}
 }
 
-func TestDroppedAndAbsentDefaultToTheRealFiles(t *testing.T) {
+func TestDroppedDefaultsToTheRealFiles(t *testing.T) {
 	b := newBroker(t, 10)
 	own := b.checkpoint()
 	b.interrupt(trimmed(t, 19, 1))
@@ -283,7 +283,5 @@ func TestDroppedAndAbsentDefaultToTheRealFiles(t *testing.T) {
 	if got := slices.Collect(maps.Values(Dropped(config, own.lists(), own.index))); !slices.Equal(got, []int{1}) {
 		t.Errorf("Dropped returns %v, want one segment", got)
 	}
-	if got, want := Absent(config, own.lists()), Absent(b.config, own.lists()); !maps.Equal(got, want) {
-		t.Errorf("Absent returns %v, want %v", got, want)
-	}
+
 }

@@ -101,6 +101,9 @@ func (d *directory) readTarget() (t target) {
 // the group's checkpoint has reached. A caller of OpenAlone must call DropTarget after it has stored its checkpoint.
 func (c *Copy) DropTarget() error { return c.dir.dropTarget() }
 
+// DropTarget is like Copy.DropTarget, for files that are not open.
+func DropTarget(config Config) error { return newDirectory(config).dropTarget() }
+
 func (d *directory) dropTarget() error {
 	err := d.files.Remove(d.targetPath())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -146,13 +149,6 @@ func Dropped(config Config, streams Streams, index uint64) map[entry.QueueID]int
 		return d.droppedOfAll(t, streams)
 	}
 	return nil
-}
-
-// Absent is like Dropped, but ignores the target's file: it counts each stream's segments up to the last missing
-// one. Use it for the lists of an old checkpoint. Several catch-ups may have followed that checkpoint, and the file
-// describes at most the last one.
-func Absent(config Config, streams Streams) map[entry.QueueID]int {
-	return newDirectory(config).droppedOfAll(target{}, streams) // The zero target has no segments, so all are examined.
 }
 
 func (d *directory) droppedOfAll(t target, streams Streams) map[entry.QueueID]int {

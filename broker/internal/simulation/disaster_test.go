@@ -1,10 +1,8 @@
 package simulation
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -22,18 +20,32 @@ import (
 // disaster loses the active site under load, and promotes a standby.
 //
 // The messages of "ping", "pong" and "pang" circle among three groups as dead letters, so some are always between
-// two groups. Those of "work" are acked after a while, and those of "moving" and the stream "history" stay.
+// two groups. Those of "first", "second" and "third" circle through workers, which publish each on one connection,
+// await the confirm, and ack it on another. Those of "work" are acked after a while, and those of "moving" and the
+// stream "history" stay.
 type disaster struct {
 	*sites
 	ledger   siteLedger
 	isOver   atomic.Bool
 	takeover apitypes.Takeover
+	// storesAcks is true if no fault has kept the active site from storing an ack within a second.
+	storesAcks bool
+	// lacksNothing lists the queues of which the serving site must have every confirmed message.
+	lacksNothing []string
 }
 
-var circle = []string{"ping", "pong", "pang"}
+var (
+	circle = []string{"ping", "pong", "pang"}
+	chain  = []string{"first", "second", "third"}
+	// disasterQueues lists all queues.
+	disasterQueues = slices.Concat([]string{"work", "moving", "history"}, circle, chain)
+)
 
 func playDisaster(t *testing.T, seed uint64, standbys int, scene func(*disaster) []func() error) {
-	p := sitesPlan(standbys + 1)
+	playDisasterOf(t, seed, sitesPlan(standbys+1), standbys, scene)
+}
+
+func playDisasterOf(t *testing.T, seed uint64, p plan, standbys int, scene func(*disaster) []func() error) {
 	playScene(t, seed, p, func(r *run) {
 		d := &disaster{sites: newSites(r, standbys, 40*time.Millisecond)}
 		r.playPhases(append([]func() error{r.prepare, d.declare, d.startClients, d.startStandbys}, scene(d)...)...)
@@ -42,7 +54,7 @@ func playDisaster(t *testing.T, seed uint64, standbys int, scene func(*disaster)
 
 func TestAPromotedStandbyHasAllUpToItsTime(t *testing.T) {
 	for name, trouble := range map[string]func(*disaster) error{
-		"load": (*disaster).justWait, "move": (*disaster).moveQueue, "join": (*disaster).joinAndGrow,
+		"load": (*disaster).justWork, "move": (*disaster).moveQueue, "join": (*disaster).joinAndGrow,
 		"election": (*disaster).loseLeader, "power": (*disaster).losePower, "catch-up": (*disaster).catchUpInPart,
 		"slow-line": (*disaster).catchUpSlowly, "drain": (*disaster).drainUnseen,
 	} {
@@ -102,6 +114,9 @@ func (d *disaster) declare() (err error) {
 			"x-queue-leader-locator": "balanced", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": circle[(i+1)%len(circle)],
 		}))
 	}
+	for _, name := range chain {
+		err = errors.Join(err, d.Declare(name, stage.Object{"x-queue-leader-locator": "balanced"}))
+	}
 	return errors.Join(err, d.Declare("work", stage.Object{"x-ack-quorum": "all"}), d.Declare("moving", stage.Object{}),
 		d.Declare("history", stage.Object{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 100 << 10}))
 }
@@ -131,13 +146,39 @@ func (d *disaster) keep(client func(*amqp091.Channel) error) {
 }
 
 func (d *disaster) startClients() error {
+	founders := d.active
 	for _, name := range []string{"ping", "work", "moving", "history"} {
 		d.keep(func(channel *amqp091.Channel) error { return d.publish(channel, name) })
 	}
 	for _, name := range append([]string{"work"}, circle...) {
 		d.keep(func(channel *amqp091.Channel) error { return d.consume(channel, name) })
 	}
+	for i, name := range chain {
+		d.keep(func(taking *amqp091.Channel) error {
+			return d.withChannel(stage.Pick(d.Actor, founders), func(giving *amqp091.Channel) error {
+				return d.handOn(taking, giving, name, chain[(i+1)%len(chain)])
+			})
+		})
+	}
+	err := d.fill(chain[0], 6)
 	d.Rest(0, 2*time.Second)
+	return err
+}
+
+// handOn acks each message of a queue once its copy in the next one is confirmed.
+func (d *disaster) handOn(taking, giving *amqp091.Channel, from, to string) error {
+	deliveries, err := taking.Consume(from, "", false, false, false, false, nil)
+	if err != nil {
+		return err
+	}
+	for m := range deliveries {
+		d.Rest(0, 80*time.Millisecond)
+		confirm, err := giving.PublishWithDeferredConfirm("", to, false, false, amqp091.Publishing{MessageId: m.MessageId, Body: m.Body})
+		if err != nil || !confirm.Wait() || d.isOver.Load() {
+			return err
+		}
+		_ = m.Ack(false) // After an error, the deliveries end.
+	}
 	return nil
 }
 
@@ -167,6 +208,9 @@ func (d *disaster) consume(channel *amqp091.Channel, queue string) error {
 	}
 	for m := range deliveries {
 		d.Rest(0, 80*time.Millisecond)
+		if d.isOver.Load() { // The judge must find the messages at rest.
+			return nil
+		}
 		if queue != "work" {
 			_ = m.Reject(false) // After an error, the deliveries end.
 			continue
@@ -176,6 +220,12 @@ func (d *disaster) consume(channel *amqp091.Channel, queue string) error {
 		_ = m.Ack(false)
 	}
 	return nil
+}
+
+func (d *disaster) justWork() error {
+	d.storesAcks = true
+	d.wait(2 * time.Second)
+	return d.justWait()
 }
 
 func (d *disaster) justWait() error {
@@ -380,10 +430,10 @@ func (d *disaster) promote() error {
 	h := d.standby[0]
 	disk, _ := h.now()
 	disk.After(1, nil)
-	if err := d.await("the promotion", d.askToPromote); err != nil {
+	if err := d.await("the promotion", func() error { return d.promoteAs(h, apitypes.PromoteRequest{}) }); err != nil {
 		return err
 	}
-	disk.After(1+d.IntN(200), h.losePower)
+	disk.After(1+d.IntN(300), h.losePower)
 	d.wait(time.Second)
 	disk.After(1, nil)
 	return d.await("the promoted broker", func() error { return d.APIAt(h.Broker, http.MethodPost, "cluster/start-links", stage.Object{}, nil) })
@@ -445,23 +495,7 @@ func (d *disaster) losePromoted() error {
 }
 
 // judge reads all messages of the promoted site, without acking any.
-func (d *disaster) judge() error {
-	d.wait(8 * time.Second) // The last dead letters and moving messages arrive.
-	return d.withChannel(d.standby[0], func(channel *amqp091.Channel) error {
-		var found []amqp091.Delivery
-		err := channel.Qos(math.MaxUint16, 0, false)
-		for _, queue := range append([]string{"work", "moving", "history"}, circle...) {
-			var arguments amqp091.Table
-			if queue == "history" {
-				arguments = amqp091.Table{"x-stream-offset": "first"}
-			}
-			deliveries, consuming := channel.Consume(queue, "", false, false, false, false, arguments)
-			err = errors.Join(err, consuming)
-			found = append(found, untilSilent(deliveries)...)
-		}
-		return cmp.Or(err, d.ledger.judge(found, d.takeover.CompleteUpTo))
-	})
-}
+func (d *disaster) judge() error { return d.judgeAt(d.standby[0]) }
 
 func untilSilent(deliveries <-chan amqp091.Delivery) (all []amqp091.Delivery) {
 	for {

@@ -42,6 +42,7 @@ type host struct {
 	removed    atomic.Bool
 	wasSick    atomic.Bool  // the broker has judged itself sick or stalled
 	standsBy   atomic.Bool  // the broker is a standby, or joins as one
+	isReplaced atomic.Bool  // another cluster has taken the place of the broker's
 	hasBadDisk atomic.Bool  // see blow.claimBadDisk
 	isDamaged  atomic.Bool  // a file of the present disk was damaged
 	needsDisk  atomic.Bool  // the next start is on an empty disk
@@ -187,7 +188,7 @@ func (h *host) judgeExit(err error) {
 		h.removed.Store(true)
 		h.r.Ledger.OutageEnds(h.Name)
 		h.r.Reach(brokerRemoved)
-	case errors.As(err, new(broker.Superseded)):
+	case errors.As(err, new(broker.Superseded)), errors.Is(err, broker.ErrLost) && h.isReplaced.Load():
 		h.removed.Store(true)
 	case h.isDamaged.Load() && errors.Is(err, log.ErrDamaged):
 		h.r.Fault("%s has noticed its damage", h.Name)

@@ -44,7 +44,8 @@ type sites struct {
 
 // newSites gives each active broker another distance to the standbys, so that the groups' logs arrive at different times.
 func newSites(r *run, standbys int, spread time.Duration) *sites {
-	s := &sites{run: r, active: r.hosts[:3:3], standby: r.hosts[3 : 3+standbys]}
+	n := r.plan.founders
+	s := &sites{run: r, active: r.hosts[:n:n], standby: r.hosts[n : n+standbys]}
 	for i, a := range s.active {
 		for _, b := range s.standby {
 			oneWay := 20*time.Millisecond + time.Duration(i)*spread

@@ -26,12 +26,16 @@ func PromoteCommand() *cli.Command {
 		Name:  "promote",
 		Usage: "let a standby take over after the loss of the active site",
 		Description: `--url must name a standby. The command shows the time up to which it is complete,
-asks, and waits until it serves clients. The site's other standbys then join it.
-This can't be undone. While both sites work, use mirrormq standby switch instead,
-which loses nothing.
+also for each group, asks, and waits until it serves clients. The site's other
+standbys then join it. This can't be undone. While both sites work, use
+mirrormq standby switch instead, which loses nothing.
 
-Messages that were confirmed after that time are missing, and those that were
-acknowledged after it come again. Shovels and federation stay stopped.
+The standby keeps every message that has reached it. Messages that were confirmed
+later are missing, and those that were acknowledged after the first time shown come
+again. Shovels and federation stay stopped.
+
+With --abandon-site, the active site's reachable brokers first stop confirming and
+send their last messages. They then stop for good.
 
 Examples:
    mirrormq promote --url admin:secret@standby1 --dry-run
@@ -39,6 +43,7 @@ Examples:
 		Flags: api.SlowFlags(10*time.Minute,
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be missing"},
 			&cli.BoolFlag{Name: "force", Usage: "promote although another standby can't be reached"},
+			&cli.BoolFlag{Name: "abandon-site", Usage: "promote although the active site runs, if one of its groups has lacked its majority for 30s"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation"}),
 		Action: withoutArguments(promote),
 	}
@@ -56,25 +61,29 @@ func withoutArguments(action cli.ActionFunc) cli.ActionFunc {
 func promote(c *cli.Context) error {
 	var standby *api.Client // All further requests must go to the broker that was shown.
 	var t apitypes.Takeover
+	request := apitypes.PromoteRequest{DryRun: true, Force: c.Bool("force"), AbandonSite: c.Bool("abandon-site")}
 	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
 		standby = a
-		return a.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{DryRun: true, Force: c.Bool("force")}, &t)
+		return a.Do(ctx, http.MethodPost, "cluster/promote", request, &t)
 	})
 	if err != nil {
 		return err
 	}
-	outlook := fmt.Sprintf("%s is complete up to %s, %s ago. Messages that were confirmed later will be missing, and later acks too",
+	outlook := fmt.Sprintf("%s is complete up to %s, %s ago. Later acks will be missing, and the later messages that have not reached it",
 		t.Broker, exactTime(t.CompleteUpTo), ago(t.At, t.CompleteUpTo))
 	if c.Bool("dry-run") {
+		defer sayGroups(c, &t)
 		return ui.Report(c, t, "%s", outlook)
 	}
 	ui.Say(c, "%s", outlook)
+	sayGroups(c, &t)
 	if err := requireConsent(c, "If the active site still runs, both sites will serve clients until they reach each other.\nPromote "+t.Broker+"? [y/N] "); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", apitypes.PromoteRequest{Force: c.Bool("force")}, &t); err != nil {
+	request.DryRun = false
+	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", request, &t); err != nil {
 		return err
 	}
 	for !servesClients(ctx, standby) {
@@ -84,6 +93,17 @@ func promote(c *cli.Context) error {
 	}
 	return ui.Report(c, t, "%s serves clients now, with all that was confirmed before %s. Once the former site is down for sure, run mirrormq standby start-links",
 		t.Broker, exactTime(t.CompleteUpTo))
+}
+
+// sayGroups shows how far each group is complete.
+func sayGroups(c *cli.Context, t *apitypes.Takeover) {
+	for _, g := range t.Groups {
+		content := "its messages"
+		if g.ID == 0 {
+			content = "the topology"
+		}
+		ui.Say(c, "  group %d has %s up to %s, %s ago", g.ID, content, exactTime(g.CompleteUpTo), ago(t.At, g.CompleteUpTo))
+	}
 }
 
 func servesClients(ctx context.Context, a *api.Client) bool {

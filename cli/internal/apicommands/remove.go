@@ -61,6 +61,9 @@ func leftToRemove(v *apitypes.Cluster, name string) (string, error) {
 	case !b.Leaves:
 		return "", exit.Errorf(exit.Refused, "", "%s stays a member: %w", name, errOvertaken)
 	}
+	if err := checkSwitchMajorities(v); err != nil {
+		return "", exit.Errorf(exit.Refused, "", "%s can't be removed: %w", name, err)
+	}
 	if left := leftOn(v, b); left != "" {
 		return left, nil
 	}

@@ -57,6 +57,9 @@ func describeStandby(b *apitypes.Standby) string {
 	case b.CatchingUp && b.Lag != nil:
 		parts = append(parts, "it is catching up, and could promote only that state")
 	}
+	if b.Running && b.Obstacle != "" {
+		parts = append(parts, "that time stands still, because "+b.Obstacle)
+	}
 	if b.HoldsBackLevel {
 		parts = append(parts, "the format level rises only once it runs this release")
 	}

@@ -13,7 +13,10 @@ import (
 // waits returns one line for each obstacle that makes a cluster change wait. The line also says how
 // to remove the obstacle.
 func waits(v *apitypes.Cluster) []string {
-	if asksStandby(v) || (len(v.Switching) > 0 && !slices.ContainsFunc(v.Brokers, func(b apitypes.Broker) bool { return !b.Running })) {
+	if len(v.Switching) > 0 {
+		return switchWaits(v)
+	}
+	if asksStandby(v) {
 		return nil // The usual advice would be wrong.
 	}
 	var lines []string
@@ -24,6 +27,30 @@ func waits(v *apitypes.Cluster) []string {
 		lines = append(lines, brokerWaits(v, &v.Brokers[i]))
 	}
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
+}
+
+// switchWaits is like waits, during a planned switch of sites. All brokers of the former site drain then, and a drain
+// can be neither ordered nor undone.
+func switchWaits(v *apitypes.Cluster) (lines []string) {
+	if err := checkSwitchMajorities(v); err != nil {
+		return []string{err.Error()}
+	}
+	for _, name := range brokersWhere(v, func(b *apitypes.Broker) bool { return !b.Running && !b.Leaves }) {
+		lines = append(lines, fmt.Sprintf("the switch may need %s, which is down: start it, or mirrormq remove %s", name, ui.ShellWord(name)))
+	}
+	return lines
+}
+
+// checkSwitchMajorities returns an error if a group has lost its majority during a switch. No removal helps then.
+func checkSwitchMajorities(v *apitypes.Cluster) error {
+	for _, g := range v.Groups {
+		down := brokersWhere(v, func(b *apitypes.Broker) bool { return !b.Running && slices.Contains(g.Members, b.Name) })
+		if len(v.Switching) > 0 && g.Leader == "" && 2*len(down) >= len(g.Members) {
+			return fmt.Errorf("group %d has no majority, so the switch can neither end nor be called off: start %s; "+
+				"if they are lost for good, continue from a survivor with mirrormq recover", g.ID, strings.Join(down, ", "))
+		}
+	}
+	return nil
 }
 
 // describeCopying returns a line for each group whose streams a broker is copying.
@@ -45,7 +72,11 @@ func describeCopying(nodes []apitypes.Node) (lines []string) {
 func rebalancingWaits(v *apitypes.Cluster, g *apitypes.ClusterGroup) string {
 	down := brokersWhere(v, func(b *apitypes.Broker) bool { return !b.Running && slices.Contains(g.Members, b.Name) })
 	if v.RebalancesLeft > 0 && 2*len(down) >= len(g.Members) && (g.Leader == "" || slices.Contains(down, g.Leader)) {
-		return fmt.Sprintf("group %d has no majority, and can't move: start %s; if they are lost for good, see mirrormq recover", g.ID, strings.Join(down, ", "))
+		wayOut := "recover"
+		if len(v.Standbys) > 0 {
+			wayOut = "promote --abandon-site"
+		}
+		return fmt.Sprintf("group %d has no majority, and can't move: start %s; if they are lost for good, see mirrormq %s", g.ID, strings.Join(down, ", "), wayOut)
 	}
 	if g.Rebalance == nil || len(g.Rebalance.To) == 0 {
 		return ""

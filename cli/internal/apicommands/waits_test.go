@@ -47,6 +47,23 @@ func TestStatusExplainsBlockedChanges(t *testing.T) {
 	}
 }
 
+func TestASwitchWithALostBrokerAdvisesOnlyWhatWorks(t *testing.T) {
+	v := threeBrokers("draining")
+	v.Switching = []string{"b1", "b2", "b3"}
+	v.Brokers = append(v.Brokers, apitypes.Broker{Name: "s1", Number: 4, State: "active"})
+	if got := waits(&v); len(got) != 1 || !strings.HasSuffix(got[0], "mirrormq remove s1") {
+		t.Errorf("while each group has a leader, the advice is %q, want only the removal", got)
+	}
+	v.Groups[0].Members, v.Groups[0].Leader = []string{"s1"}, ""
+	if got := waits(&v); len(got) != 1 || !strings.HasSuffix(got[0], "mirrormq recover") {
+		t.Errorf("once a group depends on s1, the advice is %q, want only a recovery", got)
+	}
+	v.Brokers[3].State, v.Brokers[3].Leaves = "draining", true
+	if _, err := leftToRemove(&v, "s1"); err == nil || !strings.Contains(err.Error(), "mirrormq recover") {
+		t.Errorf("a removal that can't end gives %v, want an error that names the recovery", err)
+	}
+}
+
 // The fake API behaves like release 0.2.0: it reports that both drained brokers may be stopped.
 func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 	t.Parallel()

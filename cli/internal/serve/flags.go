@@ -159,7 +159,7 @@ func foundingFlags() []cli.Flag {
 		},
 		&cli.StringFlag{
 			Name: "discover", EnvVars: envName("discover"),
-			Usage: "compute --cluster from this broker's numbered `ADDRESS`, such as mq-0.brokers:6222, and --cluster-size",
+			Usage: "compute --cluster from this broker's numbered `ADDRESS`, such as mq-0.brokers:6222, and --cluster-size; with --standby, an empty broker takes the role that those brokers have",
 		},
 		&cli.IntFlag{
 			Name: "cluster-size", EnvVars: envName("cluster-size"), DefaultText: "none",

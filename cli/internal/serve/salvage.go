@@ -27,7 +27,7 @@ func SalvageCommand() *cli.Command {
 		Usage:     "save the messages that a lost site's standby never got",
 		ArgsUsage: "FILE",
 		Description: `Reads the data directories of the lost site's stopped brokers. FILE becomes a backup
-of the messages that they stored after the promoted standby's time, and that still
+of the messages that never reached the promoted standby, and that still
 wait in their queues. Give as many directories as you have: each group comes from
 the one that has most of it. The end of a stream becomes the stream NAME.salvaged.
 

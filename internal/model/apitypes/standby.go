@@ -27,6 +27,8 @@ type Standby struct {
 	// ReachesActive is true if the standby reaches a majority of the active site.
 	ReachesActive bool  `json:"reaches_active_site"`
 	Alarm         Alarm `json:"alarm,omitempty"`
+	// Obstacle says why the active site lets CompleteUpTo stand still, if it has done so for some seconds.
+	Obstacle string `json:"obstacle,omitempty"`
 	// HoldsBackLevel is true if the format level can't rise, because the standby is away or runs an older release.
 	HoldsBackLevel bool `json:"holds_back_format_level,omitempty"`
 }
@@ -42,10 +44,22 @@ type Takeover struct {
 	Broker       string    `json:"broker"`
 	At           time.Time `json:"at"`
 	CompleteUpTo time.Time `json:"complete_up_to"`
-	// From is the id of the former cluster. Indexes maps each group to the last log entry that the standby took
-	// over from that cluster.
+	// From is the id of the former cluster. Indexes maps each group to the last log entry of that cluster whose
+	// acks have counted.
 	From    uint64            `json:"from_cluster,string"`
 	Indexes map[uint32]uint64 `json:"indexes"`
+	// Groups is ordered by id, and begins with the topology. It is absent for a promotion by release 0.6.0.
+	Groups []TakenGroup `json:"groups,omitempty"`
+}
+
+// TakenGroup says how much of a group a promoted standby had.
+type TakenGroup struct {
+	ID uint32 `json:"id"`
+	// The standby had all messages that the group has confirmed before CompleteUpTo.
+	CompleteUpTo time.Time `json:"complete_up_to"`
+	// Term and Index name the last log entry that the standby had.
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index"`
 }
 
 // PromoteRequest is the body of POST /api/cluster/promote.
@@ -54,6 +68,9 @@ type PromoteRequest struct {
 	DryRun bool `json:"dry_run"`
 	// Force promotes this standby even if another broker of the standby site doesn't answer.
 	Force bool `json:"force"`
+	// AbandonSite promotes this standby although it reaches a majority of the active site's brokers. One of that
+	// site's groups must have stood still for 30 s.
+	AbandonSite bool `json:"abandon_site,omitempty"`
 }
 
 // StandbyLimit is the body of POST /api/cluster/standby-limit.

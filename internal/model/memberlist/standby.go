@@ -17,5 +17,8 @@ func (m *Members) Inherited(g entry.GroupID) uint64 {
 	if m == nil || m.Takeover == nil {
 		return 0
 	}
+	if groups := m.Takeover.Groups; uint64(g) < uint64(len(groups)) {
+		return groups[g].Inherited
+	}
 	return m.Takeover.Cut.Of(g).Index
 }

@@ -21,6 +21,8 @@ import (
 const (
 	QueuePrefix = "mqtt-subscription-"
 	SharePrefix = "$share/" // begins the filter of a shared subscription
+	// ProducerPrefix begins the producer's name under which a persistent session publishes at QoS 2.
+	ProducerPrefix = "mqtt-"
 	// MaxClientID is the length of the longest id, in bytes, whose queues have valid names.
 	MaxClientID = 255 - len(QueuePrefix+"qos1")
 

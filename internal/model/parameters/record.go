@@ -3,6 +3,7 @@ package parameters
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // A record is a hidden parameter that the broker keeps for its own work: for a move of messages, a shovel's
@@ -32,4 +33,22 @@ func (s *State) Record(vhost, name string) Parameter {
 	stored := s.tableOf(&p)[p.key()]
 	p.Value, p.Owner = stored.Value, stored.Owner
 	return p
+}
+
+// PositionPrefix begins the names of the records that hold a shovel's position in a stream.
+const PositionPrefix = "mirrormq-position-"
+
+// RewindPositions gives all shovels the positions that they had in an earlier state.
+func (s *State) RewindPositions(earlier *State) {
+	isPosition := func(key parameterKey, _ Stored) bool {
+		return key.component == RecordComponent && strings.HasPrefix(key.name, PositionPrefix)
+	}
+	for vhost, in := range s.vhosts {
+		maps.DeleteFunc(in, isPosition)
+		for key, stored := range earlier.vhosts[vhost] {
+			if isPosition(key, stored) {
+				in[key] = stored
+			}
+		}
+	}
 }

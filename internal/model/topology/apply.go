@@ -129,6 +129,12 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if q.Exclusive {
 		q.Durable = false // It ends with its connection, even if it was declared durable.
 	}
+	s.addQueue(h, q, fx)
+	return OpResult{Queue: q}
+}
+
+// addQueue registers a queue whose name and id are free.
+func (s *State) addQueue(h *vhost, q *Queue, fx *Effects) {
 	s.registry.add(q)
 	// q.in will hold the bindings to the queue. q.stamp will tell cached routes of the queue's deletion.
 	q.in, q.stamp = new([]*binding), new(stamp)
@@ -147,7 +153,6 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 	if s.hadPolicies || q.Type == "quorum" {
 		fx.QueuesConfigured = append(fx.QueuesConfigured, q)
 	}
-	return OpResult{Queue: q}
 }
 
 type deleteQueue struct {

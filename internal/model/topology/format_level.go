@@ -106,6 +106,7 @@ import (
 //	    AppendNextRepairEpoch
 //	    the deletion of a locked guest that is the last administrator
 //	    the report on a broker's health in hellos (health.ReportLevel), and the reason elect.Sick
+//	    a standby's cut that needs later entries (entry.Cut.Needs)
 const FormatLevel = 7
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -129,6 +130,10 @@ const DependentAcksLevel = 7
 
 // CountedRepairsLevel is the format level from which the repair of a half-deleted queue may use AppendNextRepairEpoch.
 const CountedRepairsLevel = 7
+
+// MovingCutLevel is the format level from which no leader stands still for a cut. The cut then needs later entries,
+// which a standby of an older release would drop.
+const MovingCutLevel = 7
 
 // NoGuestLevel is the format level from which AppendDeleteUser deletes a locked guest even if it is the last
 // administrator. See users.LockedGuest.

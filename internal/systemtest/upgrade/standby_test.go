@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,11 +29,13 @@ const (
 	// The data set stores the backbone addresses, and dials them when it is opened. So the brokers always listen
 	// there. The ports lie between those of the remote brokers and the ephemeral range.
 	activeBackbone, standbyBackbone, lostBackbone = "127.0.0.1:32761", "127.0.0.1:32762", "127.0.0.1:32763"
+	// afterTheCut is the body of the messages that are published while the standby is away.
+	afterTheCut = "after the cut"
 )
 
 // sites describes a standby that was killed during a catch-up. The active broker is a promoted standby itself.
 type sites struct {
-	// AtCut is the state of the queues that the standby can promote without the active broker.
+	// AtCut is the state of the queues at the standby's cut. The manifest's queues have one later message each.
 	AtCut     []queueState        `json:"at_cut"`
 	Takeovers []apitypes.Takeover `json:"takeovers"`
 }
@@ -216,7 +219,7 @@ func (w *writer) outrun() {
 			w.ack(q, 1)
 		}
 		if !q.expiring {
-			w.publish("", q.name, amqp091.Publishing{Body: []byte("after the cut")}, q)
+			w.publish("", q.name, amqp091.Publishing{Body: []byte(afterTheCut)}, q)
 		}
 	}
 	w.pass("much", 110)
@@ -230,9 +233,29 @@ func (w *writer) checkStandby() {
 	s := w.startStandby(w.standby)
 	promote(w.t, s.api)
 	r := newReader(w.t, &w.manifest, clusterOf(s.awaitActive()))
-	r.queues = w.manifest.Sites.AtCut
+	r.expectCutAndTails()
 	r.comparePromoted()
 	s.kill()
+}
+
+// expectCutAndTails expects the state at the cut, and the later message of each queue where it has crossed. The kill
+// decided where that is. The ack after the cut must not count. It returns the number of later messages.
+func (r *reader) expectCutAndTails() (crossed int) {
+	r.t.Helper()
+	var queues []queueState
+	for _, q := range r.manifest.Sites.AtCut {
+		found, err := r.channel(0, q.Vhost).QueueDeclarePassive(q.Name, true, false, false, false, nil)
+		must(r.t, err)
+		final := r.queue(q.Vhost, q.Name).Messages
+		later := slices.IndexFunc(final, func(m message) bool { return m.Body == afterTheCut })
+		if later >= 0 && found.Messages > len(q.Messages) {
+			q.Messages = append(slices.Clone(q.Messages), final[later])
+			crossed++
+		}
+		queues = append(queues, q)
+	}
+	r.queues = queues
+	return crossed
 }
 
 // comparePromoted compares the data of a promoted standby, whose messages are all redelivered.
@@ -308,14 +331,16 @@ func (b *siteBroker) stop() {
 	}
 }
 
-// promoteAsRecorded promotes the standby without its active site. It must have exactly the state at its cut.
+// promoteAsRecorded promotes the standby without its active site. It must have all that has crossed.
 func promoteAsRecorded(t *testing.T, dir string, m *manifest) {
 	awaitBackbones(t)
 	standby := startSite(t, configOf(dir, standbyName, m.Ended.Add(soon)), standbyBackbone)
 	defer standby.stop()
 	promote(t, standby.config.HTTP)
 	r := newReader(t, m, standby.serving())
-	r.queues = m.Sites.AtCut
+	if r.expectCutAndTails() == 0 {
+		t.Error("the promoted standby has no message from after its cut, want those that are on its disk")
+	}
 	r.comparePromoted()
 }
 

@@ -58,6 +58,8 @@ type Config struct {
 	DefaultQueueType string
 	// Started answers the startup probes. Default: no such paths.
 	Started func() error
+	// StandsBy reports whether the broker runs as a standby. It may be nil.
+	StandsBy func() bool
 	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
 	MaxSockets int
 	Logger     *slog.Logger // nil discards the log
@@ -128,7 +130,7 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
-	mux.HandleFunc("GET /readyz", probe(s.config.Source.Ready))
+	mux.HandleFunc("GET /readyz", s.readiness)
 	if s.config.Started != nil {
 		mux.HandleFunc("GET /startedz", probe(s.config.Started))
 	}
@@ -231,6 +233,15 @@ func probe(check func() error) http.HandlerFunc {
 		}
 		_, _ = w.Write([]byte("ok\n"))
 	}
+}
+
+// readiness answers /readyz. With "?or=standby" a standby passes too, so that one probe serves a pod in both roles.
+func (s *Server) readiness(w http.ResponseWriter, r *http.Request) {
+	check := s.config.Source.Ready
+	if r.URL.Query().Get("or") == "standby" && s.config.StandsBy != nil && s.config.StandsBy() {
+		check = s.config.Source.Healthy
+	}
+	probe(check)(w, r)
 }
 
 // index serves a plain-text list of paths at the root, where browsers get the web page instead. It needs no

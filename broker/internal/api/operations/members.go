@@ -218,7 +218,12 @@ func (a *ClusterAdmin) checkRemovalLoss(m *memberlist.Members, name string) erro
 	case len(queues) > shown:
 		would += fmt.Sprintf(" and %d more", len(queues)-shown)
 	}
-	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas", name, would)
+	wayOut := "continue from a survivor with mirrormq recover"
+	if len(a.layout.Standbys()) > 0 && !m.IsSwitching() {
+		wayOut = "run mirrormq promote --abandon-site at a standby"
+	}
+	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas; "+
+		"if they are lost for good, %s", name, would, wayOut)
 }
 
 // Replace implements httpserver.ClusterAdmin. It waits until the new broker has joined each of its groups,

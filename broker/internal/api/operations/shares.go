@@ -115,6 +115,9 @@ func replicasOn(m *memberlist.Members, number uint64) (replicas int) {
 func (s *Source) withPlacement(group apitypes.Group) apitypes.ClusterGroup {
 	id, members := entry.GroupID(group.ID), s.Layout.Members()
 	brokers := s.Layout.BrokersOf(id)
+	if group.Leader != s.Name && !s.Membership.Peers.Trusted(group.Leader) { // A replica without a vote never forgets its leader.
+		group.Leader = ""
+	}
 	g := apitypes.ClusterGroup{Group: group, Kind: "queues", Preferred: brokers[0], Members: brokers}
 	if id == entry.Topology {
 		g.Kind = "topology"

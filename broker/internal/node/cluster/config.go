@@ -56,9 +56,16 @@ type Config struct {
 	AnswerSite func(from string, question []byte) []byte
 	// Standby lets package standby take part in checkpoint transfers. It is nil unless this broker starts as a
 	// standby.
-	Standby snapshot.Standby
+	Standby Standby
 	// Jitter returns a number in [0, 1) that staggers elections. Nil means a random number.
 	Jitter func() float64
+}
+
+// Standby is the part of package standby that a Cluster uses.
+type Standby interface {
+	snapshot.Standby
+	// IsRelieving reports whether the standby takes entries despite its disk alarm, in order to end that alarm.
+	IsRelieving() bool
 }
 
 // Connector joins a backbone.

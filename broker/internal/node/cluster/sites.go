@@ -23,6 +23,7 @@ type Sites struct {
 	statuses *peers.Statuses
 	asker    *gateway.Asker
 	answer   func(from string, question []byte) []byte // Config.AnswerSite
+	standby  Standby                                   // may be nil
 
 	progress base.Signal // see NextProgress
 }
@@ -42,8 +43,11 @@ func (s *Sites) HasRoom(id uint64) bool {
 
 // isFullStandby reports whether this broker is a standby with a disk alarm. A standby's alarm blocks no publisher,
 // so entries would keep arriving until the disk is full. The standby drops the entries instead, because it needs
-// free space to be promoted.
+// free space to be promoted. It takes them again once that will free its disk.
 func (s *Sites) isFullStandby() bool {
+	if s.standby != nil && s.standby.IsRelieving() {
+		return false
+	}
 	return s.layout.StandsBy() && s.statuses.OwnAlarm().Has(apitypes.DiskAlarm)
 }
 

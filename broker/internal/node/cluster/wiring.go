@@ -53,7 +53,7 @@ func (c *Cluster) wirePeers() (err error) {
 func (c *Cluster) wireRequests() {
 	c.asker = gateway.NewAsker(c.Lanes)
 	c.Questions = &Questions{Runtime: c.Runtime, lanes: c.Lanes, asker: c.asker, broker: c.Broker}
-	c.Sites = &Sites{Runtime: c.Runtime, layout: c.Layout, peers: c.Peers, lanes: c.Lanes, statuses: c.Statuses, asker: c.asker, answer: c.AnswerSite}
+	c.Sites = &Sites{Runtime: c.Runtime, layout: c.Layout, peers: c.Peers, lanes: c.Lanes, statuses: c.Statuses, asker: c.asker, answer: c.AnswerSite, standby: c.Standby}
 }
 
 // transferPeers implements snapshot.Peers.

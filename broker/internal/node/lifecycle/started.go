@@ -37,4 +37,11 @@ func (s *State) Started() error {
 func (s *State) SetStandby() {
 	s.SetNotReady("this broker is a standby, and serves clients only after mirrormq promote or mirrormq standby switch")
 	s.hasStarted.Store(true)
+	s.standsBy.Store(true)
 }
+
+// EndStandby records that a planned switch is making the broker an active one.
+func (s *State) EndStandby() { s.standsBy.Store(false) }
+
+// StandsBy reports whether the broker runs as a standby.
+func (s *State) StandsBy() bool { return s.standsBy.Load() }

@@ -30,6 +30,7 @@ type State struct {
 	ready          atomic.Bool
 	readySince     atomic.Pointer[time.Time]
 	hasStarted     atomic.Bool // the start is complete, so a rolling restart may go on: see Started
+	standsBy       atomic.Bool
 	paused         atomic.Bool // clients are kept away because of a partition or a stall; the process itself runs
 	notReadyReason atomic.Pointer[error]
 	cluster        atomic.Pointer[cluster.Cluster]

@@ -80,6 +80,7 @@ func (m *Member) Connect(ctx context.Context) error {
 		m.Life.Run(m.watchFounders)
 		m.Life.Run(m.watchTakeover)
 	}
+	m.Life.Run(m.warnFormerSite)
 	return nil
 }
 

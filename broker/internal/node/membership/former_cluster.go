@@ -161,7 +161,9 @@ type withoutPeers struct{ backbone.Handler }
 func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 	config := l.Config()
 	config.Handler = withoutPeers{}
-	config.Answer, config.Detours = nil, nil // Both need the topology, which is not open yet.
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	config.Answer, config.Detours = stopAtNotice(config.Name, stop), nil // The usual ones need the topology, which is not open yet.
 	listener, err := backbone.Start(ctx, config)
 	if err != nil {
 		return err

@@ -198,7 +198,7 @@ func (l *Endpoint) awaitJoin(ctx context.Context, f Founding, at []string) (*mem
 	}
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
 	for {
-		members, err := l.askToJoin(ctx, backbone.AskOnce, own, at, f.Identity)
+		members, err := l.askToJoin(ctx, backbone.AskOnce, own, at, f.Identity, false)
 		if err == nil {
 			return members, nil
 		}

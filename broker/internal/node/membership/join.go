@@ -17,6 +17,7 @@ import (
 // JSON. The same pair carries other questions. Member.Answer tells them apart by the first matching row:
 //
 //	the request has         it asks                                   the answer has
+//	Promoted                nothing: it tells of a promotion          nothing
 //	Founders                whether a cluster exists (a survey)       Standing
 //	a replaced Cluster      whether a standby was promoted            Lost, with Members
 //	Member, outdated Next   for the joins that the sender missed      Members
@@ -50,6 +51,10 @@ type joinRequest struct {
 	Founders []string `json:"founders,omitempty"`
 	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
 	FoundedBy []string `json:"founded_by,omitempty"`
+	// Promoted is set if the request only tells of a promotion. It holds the members of the promoted cluster, and Lost
+	// names the former member at whose address the request is sent. Such a request also sets Member to noMember.
+	Promoted *memberlist.Members `json:"promoted,omitempty"`
+	Lost     string              `json:"lost,omitempty"`
 }
 
 // hasMissedJoin reports whether the sender is a current member whose member list lacks a broker that has joined since:
@@ -86,7 +91,7 @@ func (l *Endpoint) Join(ctx context.Context, at []string, identity uint64) error
 		return fmt.Errorf("join: %w", err)
 	}
 	config.Logger.Info("joining a cluster", "at", at, "as", config.Name, "reached at", own)
-	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity)
+	members, err := l.askToJoin(ctx, backbone.Ask, own, at, identity, l.AsStandby)
 	if err != nil {
 		return fmt.Errorf("join: %w", err)
 	}
@@ -99,10 +104,10 @@ var errRefused = errors.New("the cluster refuses this broker")
 type asker func(ctx context.Context, c backbone.Config, addresses []string, request []byte) ([]byte, error)
 
 // askToJoin sends a join request with this broker's own address, and returns the cluster's members.
-func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64) (*memberlist.Members, error) {
+func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []string, identity uint64, asStandby bool) (*memberlist.Members, error) {
 	config := l.Config()
 	r := joinRequest{Name: config.Name, Backbone: own, Identity: identity, Level: topology.FormatLevel, At: at}
-	if l.AsStandby {
+	if asStandby {
 		r.Identity, r.Standby = 0, identity
 	}
 	request, err := json.Marshal(r)
@@ -115,7 +120,7 @@ func (l *Endpoint) askToJoin(ctx context.Context, ask asker, own string, at []st
 		return nil, err
 	}
 	members, err := parseJoinAnswer(reply)
-	if err != nil && l.AsStandby && predatesStandbys(reply) {
+	if err != nil && asStandby && predatesStandbys(reply) {
 		// That refusal would only blame the missing Identity, so name the real reason.
 		return nil, fmt.Errorf("%w: its release takes no standby: upgrade all its brokers", errRefused)
 	}

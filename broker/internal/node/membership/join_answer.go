@@ -30,6 +30,8 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 	err := json.Unmarshal(request, &r)
 	switch {
 	case err != nil: // The request is malformed, and is refused below.
+	case r.Promoted != nil:
+		m.takeNotice(r)
 	case len(r.Founders) > 0:
 		answer.Standing = m.answerSurvey(r)
 	case r.FoundedBy != nil && !slices.Equal(r.FoundedBy, m.Layout.Members().Founders):

@@ -11,8 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// In a catch-up, a leader transfers a checkpoint that takes one group beyond the standby's cut. A promotion needs
-// all groups at the cut. So the standby saves the group's state in a file before the transfer changes anything.
+// In a catch-up, a leader transfers a checkpoint that takes one group beyond the standby's cut. That checkpoint
+// lacks the messages that were removed after the cut, and a promotion must keep them. So the standby saves the group's
+// state in a file before the transfer changes anything.
 
 // errOver refuses work on a broker that is leaving the role of a standby.
 var errOver = errors.New("this standby is changing its role")
@@ -30,6 +31,9 @@ func (s *Site) BeginCatchUp(ctx context.Context, g entry.GroupID) (refilled uint
 	r := *s.record.Load()
 	if r.Cut.Of(g).Index > 0 {
 		if err := s.save(ctx, r, g); err != nil {
+			return 0, err
+		}
+		if err := s.keepEntries(ctx, g, r.Cut.NeedOf(g)); err != nil {
 			return 0, err
 		}
 	}
@@ -73,15 +77,36 @@ func (s *Site) save(ctx context.Context, r Record, g entry.GroupID) error {
 }
 
 // captureAt lets a group apply its log up to a position. It returns nil until the group has done so, and then a
-// function that writes the group's state. That state needs the message bodies in the entries up to the position. So
-// captureAt also stores the commit index, which keeps those entries when the transferred checkpoint replaces the log.
-// It runs on the group's loop.
+// function that writes the group's state. It runs on the group's loop.
 func captureAt(k *raftgroup.Checkpointer, at entry.Position) (write func(io.Writer) error) {
-	k.Node().CommitTo(at)
-	if k.Node().Status().Applied.Index < at.Index {
+	if !reaches(k, at) {
 		return nil
 	}
-	k.Node().StoreCommit() // The log discards the entries above its commit index when a checkpoint replaces it.
 	_, write = k.Capture()
 	return write
+}
+
+// keepEntries makes a group's entries up to a position outlast a transfer. They hold the bodies of the saved state, and
+// the messages that the cut needs. REQUIRES: the group's state is saved, because the group applies those entries.
+func (s *Site) keepEntries(ctx context.Context, g entry.GroupID, upto entry.Position) error {
+	loop, checkpointer := s.cluster.Replica(g)
+	if loop == nil {
+		return errOver
+	}
+	return base.Await(ctx, s.cluster.NextProgress, func() bool {
+		isKept, _ := raftgroup.Ask(ctx, loop, func() bool {
+			if !reaches(checkpointer, upto) {
+				return false
+			}
+			checkpointer.Node().StoreCommit() // The log discards the entries above its commit index when a checkpoint replaces it.
+			return true
+		})
+		return isKept
+	})
+}
+
+// reaches lets a group apply its log up to a position, and reports whether it has done so. It runs on the group's loop.
+func reaches(k *raftgroup.Checkpointer, at entry.Position) bool {
+	k.Node().CommitTo(at)
+	return k.Node().Status().Applied.Index >= at.Index
 }

@@ -90,12 +90,12 @@ func TestATransferWaitsUntilItsGroupHasReachedTheCut(t *testing.T) {
 func TestTheLogLearnsOfTheCutBeforeATransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startCompleteStandby(t)
-		b.receive(4, 4)
-		b.name(cutAt(4, 4))
+		b.receive(5, 5)
+		b.name(needing(cutAt(3, 2), 4, 4))
 		b.beginCatchUp()
-		synctest.Wait()
+		b.expectSaved("beside the entries that the cut needs")
 		if state, _ := b.Log.HardState(1); state.Commit != 4 {
-			t.Errorf("BROKEN PROMISE: the log's commit index is %d, want the cut 4", state.Commit)
+			t.Errorf("BROKEN PROMISE: the log's commit index is %d, want the cut's need 4", state.Commit)
 		}
 	})
 }
@@ -104,11 +104,11 @@ func TestNothingChangesAStandbyAfterItsPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startCompleteStandby(t)
 		b.receive(3, 3)
-		testsupport.Must(t, b.conclude(func(r Record) Record { return Record{Cut: r.Cut, Promoted: twoSites()} }))
+		testsupport.Must(t, b.conclude(func(r Record) (Record, error) { return Record{Cut: r.Cut, Promoted: twoSites()}, nil }))
 		b.name(cutAt(3, 3))
 		b.expectCut("after the promotion", 2, 2)
 		_, err := b.BeginCatchUp(t.Context(), 1)
 		testsupport.ExpectError(t, "a transfer", err, errOver)
-		testsupport.ExpectError(t, "a switch", b.conclude(func(Record) Record { return Record{} }), errOver)
+		testsupport.ExpectError(t, "a switch", b.conclude(func(Record) (Record, error) { return Record{}, nil }), errOver)
 	})
 }

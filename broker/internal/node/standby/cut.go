@@ -14,32 +14,25 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// This file makes cuts at the active site. The topology's leader asks all leaders three times where their logs end.
-// Each such request is called a reading.
+// This file makes cuts at the active site. The topology's leader asks all leaders twice where their logs end. Each such
+// request is called a reading.
 //
-//  1. A trial reading shows that all leaders answer, and how long that takes. It suspends nothing.
-//  2. The first real reading makes each leader suspend its proposals, so that its log stops growing.
-//  3. The second real reading lets the leaders resume. Each answers once its log's end is committed.
+//  1. The first reading gives the cut's positions.
+//  2. The second reading begins once the first has ended. Each leader answers when its log's end is committed, and a
+//     majority has confirmed that it still leads. This reading gives the positions that the cut needs.
 //
-// If both real readings return the same positions, all logs had those ends at one instant. So those positions are a
-// cut.
+// An ack may depend on any earlier confirm, through a client. That confirm came before the ack's entry, and so before
+// the second reading. So the second reading includes the stores behind all removals of the first.
 
 const (
-	// Cuts are cutInterval apart. After a slow cut the pause is longer, up to maxCutInterval, so that proposals are
-	// suspended for only 1/suspendedShare of the time.
-	cutInterval    = 200 * time.Millisecond
-	maxCutInterval = 5 * time.Second
-	suspendedShare = 25
-	// A leader that gets no second reading resumes by itself, for example if a broker is lost in the middle of a cut.
-	// It waits three times as long as the trial reading has taken, plus leastSuspension, and at most maxSuspension.
-	// Normally the second reading comes sooner.
-	leastSuspension = 50 * time.Millisecond
-	maxSuspension   = 500 * time.Millisecond
-	// readingTime bounds a reading.
-	readingTime = time.Second
+	// cutInterval is the pause between two cuts.
+	cutInterval = 200 * time.Millisecond
+	// readingTime bounds a reading. It allows for a leader with slow links, whose answer takes two round trips.
+	readingTime = 3 * time.Second
 )
 
 // cutRequest is a standby's request for a cut.
@@ -55,7 +48,7 @@ type cutRequest struct {
 // reading asks a broker for the ends of the logs that it leads.
 type reading struct {
 	Groups []entry.GroupID `json:"groups"`
-	// Suspend is how long the groups then propose nothing, unless another reading comes first.
+	// Suspend is how long the groups then propose nothing, unless another reading comes first: see still_cut.go.
 	Suspend time.Duration `json:"suspend,omitempty"`
 	// Proves makes the answer wait until the ends are committed, and a majority has confirmed each leader.
 	Proves bool `json:"proves,omitempty"`
@@ -103,15 +96,15 @@ func (s *Site) nextCut(ctx context.Context) (*entry.Cut, error) {
 			return nil, err
 		}
 		c.begun.Add(1)
-		var suspended time.Duration
-		c.cut, suspended, c.err = s.makeCut(ctx)
-		c.next = time.Now().Add(min(max(cutInterval, suspendedShare*suspended), maxCutInterval))
+		var pause time.Duration
+		c.cut, pause, c.err = s.makeCut(ctx)
+		c.next = time.Now().Add(max(cutInterval, pause))
 	}
 	return c.cut, c.err
 }
 
-// makeCut makes one attempt. It also returns for about how long the groups have proposed nothing.
-func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Duration, err error) {
+// makeCut makes one attempt. It also returns how long the next one must wait, if that is more than usual.
+func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, pause time.Duration, err error) {
 	// Layout.Groups counts only the queue groups. The topology, group 0, needs one more element.
 	leaders := make([]string, s.Layout.Groups()+1)
 	for g := range leaders {
@@ -120,25 +113,35 @@ func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, suspended time.Dura
 	if leaders[entry.Topology] != s.Layout.Self() {
 		return nil, 0, raftgroup.ErrNotLeader
 	}
-	// The trial reading finds a silent leader before the other leaders are suspended for it.
-	began := time.Now()
-	if _, err := s.readAll(ctx, leaders, reading{}); err != nil {
-		return nil, 0, err
+	if s.metadata.FormatLevel() < topology.MovingCutLevel {
+		cut, pause, err = s.readStillLogs(ctx, leaders)
+	} else {
+		cut, err = s.readMovingLogs(ctx, leaders)
 	}
-	limit := min(leastSuspension+3*time.Since(began), maxSuspension)
+	if err == nil && s.Layout.Groups()+1 != len(leaders) {
+		return nil, pause, errors.New("a group was added during the cut")
+	}
+	return cut, pause, err
+}
 
-	at, began := s.Clock(), time.Now()
-	first, firstError := s.readAll(ctx, leaders, reading{Suspend: limit})
-	suspended = min(time.Since(began), limit)
-	// Send the second reading even if the first has failed, because it lets the suspended leaders resume.
-	second, secondError := s.readAll(ctx, leaders, reading{Proves: true})
-	if err := cmp.Or(firstError, secondError); err != nil {
-		return nil, suspended, err
+// readMovingLogs takes the two readings.
+func (s *Site) readMovingLogs(ctx context.Context, leaders []string) (*entry.Cut, error) {
+	at := s.Clock()
+	positions, err := s.readAll(ctx, leaders, reading{})
+	if err != nil {
+		return nil, err
 	}
-	if !slices.Equal(first, second) || s.Layout.Groups()+1 != len(leaders) {
-		return nil, suspended, errors.New("the groups have changed during the cut")
+	needs, err := s.readAll(ctx, leaders, reading{Proves: true})
+	if err != nil {
+		return nil, err
 	}
-	return &entry.Cut{At: at.UTC(), Positions: second}, suspended, nil
+	for g := range needs {
+		// Within one term, a leader's log only grows. So the proof of the second end covers the first.
+		if positions[g].Term != needs[g].Term {
+			return nil, fmt.Errorf("group %d has had an election during the cut", g)
+		}
+	}
+	return &entry.Cut{At: at.UTC(), Positions: positions, Needs: needs}, nil
 }
 
 // readAll sends a reading to all leaders at once, and returns the ends of their logs. The leaders and the result
@@ -148,6 +151,9 @@ func (s *Site) readAll(ctx context.Context, leaders []string, r reading) ([]entr
 	defer cancel()
 	led := make(map[string][]entry.GroupID)
 	for g, leader := range leaders {
+		if leader == "" {
+			return nil, fmt.Errorf("group %d has no leader", g)
+		}
 		led[leader] = append(led[leader], entry.GroupID(g))
 	}
 	ends, errs := make([]entry.Position, len(leaders)), make([]error, len(leaders))
@@ -157,6 +163,9 @@ func (s *Site) readAll(ctx context.Context, leaders []string, r reading) ([]entr
 		own.Groups = groups
 		asking.Go(func() {
 			a, err := s.ask(ctx, leader, question{Reading: &own})
+			if err != nil {
+				err = fmt.Errorf("%s, the leader of group %d, names no end of its log: %w", leader, groups[0], err)
+			}
 			for _, g := range groups {
 				ends[g], errs[g] = a.Ends[g], err
 			}
@@ -174,7 +183,7 @@ func (s *Site) readEnds(ctx context.Context, r reading) (map[entry.GroupID]entry
 	for i, g := range r.Groups {
 		results[i] = make(chan entry.Position, 1)
 		l, k := s.cluster.Replica(g)
-		if l == nil || !l.CallUrgent(func() { readEnd(l, k.Node(), r, results[i]) }) {
+		if l == nil || !l.CallUrgent(func() { s.readEnd(l, k.Node(), r, results[i]) }) {
 			close(results[i])
 		}
 	}
@@ -195,9 +204,9 @@ func (s *Site) readEnds(ctx context.Context, r reading) (map[entry.GroupID]entry
 // readEnd sends the end of one group's log to the channel. It runs on the group's loop. It closes the channel
 // without a result if this broker doesn't lead, or if a change of the group's members is not durable yet. If this
 // broker loses the lead meanwhile, the channel may also stay open.
-func readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, result chan<- entry.Position) {
+func (s *Site) readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, result chan<- entry.Position) {
 	// A duration of 0 ends the suspension of an earlier reading.
-	l.SuspendProposals(min(r.Suspend, maxSuspension))
+	l.SuspendProposals(max(min(r.Suspend, maxSuspension), s.haltLeft()))
 	term, end := l.Term(), node.Status().Last
 	switch {
 	case term == 0 || !node.MembersDurable():

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -35,7 +36,39 @@ func refuseIf(refuses bool, a *answer) {
 	}
 }
 
-func TestACutNeedsTwoEqualReadingsOfAllGroups(t *testing.T) {
+func TestACutOfGrowingLogsSuspendsNothingAndNeedsTheSecondReading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBroker(t, "b1", Record{})
+		end := uint64(5)
+		b.answerReadings(func(r reading, a *answer) {
+			end++
+			a.Ends[1] = entry.Position{Term: 1, Index: end}
+			refuseIf(r.Suspend > 0 || r.Proves != (end == 7), a)
+		})
+		cut, _, err := b.makeCut(t.Context())
+		testsupport.Must(t, err)
+		if cut.Of(1).Index != 6 || cut.NeedOf(1).Index != 7 {
+			t.Errorf("BROKEN PROMISE: the cut is at %v and needs %v, want 6 and 7", cut.Of(1), cut.NeedOf(1))
+		}
+	})
+}
+
+// The first reading may come from a deposed leader, whose end is never committed.
+func TestNoCutSpansAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBroker(t, "b1", Record{})
+		b.answerReadings(func(r reading, a *answer) {
+			if r.Proves {
+				a.Ends[1] = entry.Position{Term: 3, Index: 9}
+			}
+		})
+		if cut, _, err := b.makeCut(t.Context()); err == nil {
+			t.Errorf("BROKEN PROMISE: the cut %v is named, although its end may be replaced", cut.Positions)
+		}
+	})
+}
+
+func TestACutForTheLastReleaseNeedsTwoEqualReadingsOfAllGroups(t *testing.T) {
 	for name, change := range map[string]func(*testBroker, reading, *answer){
 		"a log grows": func(_ *testBroker, r reading, a *answer) {
 			if r.Suspend > 0 {
@@ -52,6 +85,7 @@ func TestACutNeedsTwoEqualReadingsOfAllGroups(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBroker(t, "b1", Record{})
+			b.level = topology.LowestLevel
 			b.answerReadings(func(r reading, a *answer) { change(b, r, a) })
 			if cut, _, err := b.makeCut(t.Context()); err == nil {
 				t.Errorf("BROKEN PROMISE: %s, but the cut %v is named", name, cut.Positions)
@@ -76,6 +110,7 @@ func TestOnlyTheTopologysLeaderNamesACut(t *testing.T) {
 func TestNoGroupIsSuspendedBesideASilentLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBroker(t, "b1", Record{})
+		b.level = topology.LowestLevel
 		var suspended time.Duration
 		b.answerReadings(func(r reading, a *answer) {
 			suspended += r.Suspend

@@ -41,9 +41,11 @@ func (s *Site) StandBy(ctx context.Context) error {
 	following, stop := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	s.applyUpTo(s.record.Load().Cut)
+	s.drought.Store(&drought{since: time.Now()})
 	workers.Go(func() { s.askForCuts(following) })
 	workers.Go(func() { s.completeCuts(following) })
 	workers.Go(func() { s.sendReports(following) })
+	workers.Go(func() { s.watchFullDisk(following) })
 	workers.Go(func() { s.hasListened.Store(base.Sleep(following, listeningTime) == nil) })
 	err := base.Await(ctx, s.cluster.NextChange, func() bool {
 		self := s.Layout.Members().Named(s.Layout.Self())
@@ -70,12 +72,20 @@ func (s *Site) askForCuts(ctx context.Context) {
 			s.metadata.AnticipateMembers(a.Members)
 		}
 		if a.Cut != nil {
+			s.drought.Store(&drought{since: time.Now()})
 			s.addPending(a.Cut, round)
 		} else {
+			s.drought.Store(&drought{since: s.drought.Load().since, cause: err})
 			s.Logger.Debug("the active site has named no cut", "err", err)
 			_ = base.Sleep(ctx, cutInterval)
 		}
 	}
+}
+
+// drought describes the time since the active site has last named a cut, or since this standby's start.
+type drought struct {
+	since time.Time
+	cause error // of the latest failure, if any
 }
 
 // addPending adds a cut to the pending ones. mu.round counts the calls of forgetCuts, and the argument round is its
@@ -154,18 +164,24 @@ func (r *Record) isAt(cut *entry.Cut) bool {
 	return r.Cut != nil && len(r.Saved) == 0 && slices.Equal(r.Cut.Positions, cut.Positions)
 }
 
-// stores reports whether the disk has all of a cut.
+// stores reports whether the disk has all that a cut needs.
 func (s *Site) stores(ctx context.Context, cut *entry.Cut) bool {
-	for g, position := range cut.Positions {
-		l, k := s.cluster.Replica(entry.GroupID(g))
-		if l == nil {
-			return false
-		}
-		if has, _ := raftgroup.AskReadOnly(ctx, l, func() bool { return k.Node().Stores(position) }); !has {
+	for g := range entry.GroupID(len(cut.Positions)) {
+		if !s.storesEntry(ctx, g, cut.NeedOf(g)) {
 			return false
 		}
 	}
 	return true
+}
+
+// storesEntry reports whether the disk has a group's log up to a position.
+func (s *Site) storesEntry(ctx context.Context, g entry.GroupID, at entry.Position) bool {
+	l, k := s.cluster.Replica(g)
+	if l == nil {
+		return false
+	}
+	has, _ := raftgroup.AskReadOnly(ctx, l, func() bool { return k.Node().Stores(at) })
+	return has
 }
 
 // applyUpTo makes the groups apply a cut, which may be nil.

@@ -25,6 +25,17 @@ func TestAStandbyAppliesOnlyUpToACutThatItsDiskHas(t *testing.T) {
 	})
 }
 
+func TestACutWaitsForTheEntriesThatItNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := startCompleteStandby(t)
+		b.receive(4, 4)
+		b.name(needing(cutAt(3, 3), 4, 5))
+		b.expectCut("while a needed entry is missing", 2, 2)
+		b.receive(5, 5)
+		b.expectCut("once that entry has come", 3, 3)
+	})
+}
+
 func TestANewStandbysFirstCutIncludesAllThatItHasApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startStandby(t, Record{})

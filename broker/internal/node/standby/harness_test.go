@@ -50,6 +50,12 @@ func cutAt(indexes ...uint64) *entry.Cut {
 	return cut
 }
 
+// needing makes a cut need an index of each group.
+func needing(cut *entry.Cut, indexes ...uint64) *entry.Cut {
+	cut.Needs = cutAt(indexes...).Positions
+	return cut
+}
+
 // testBroker is a Site with real replicas. The test plays the other brokers.
 type testBroker struct {
 	*Site
@@ -59,6 +65,9 @@ type testBroker struct {
 
 	changed, progress base.Signal
 	unreachable       []string
+	leaderless        []entry.GroupID // the groups without a majority, beside those that need b1
+	level             uint64
+	alarm             apitypes.Alarm
 	// others answers the site's questions. By default they get the cuts that the test names.
 	others func(ctx context.Context, to string, q question) answer
 	cuts   chan *entry.Cut
@@ -66,7 +75,7 @@ type testBroker struct {
 
 // newBroker returns a broker without replicas. It must be called in a bubble.
 func newBroker(t *testing.T, name string, r Record) *testBroker {
-	b := &testBroker{t: t, disk: memdisk.New(1), cuts: make(chan *entry.Cut)}
+	b := &testBroker{t: t, disk: memdisk.New(1), level: topology.FormatLevel, cuts: make(chan *entry.Cut)}
 	data := datadir.Directory{Files: b.disk.Mount(), Path: "/"}
 	testsupport.Must(t, r.Write(data))
 	store, err := log.Open("/log", log.Options{Files: data.Files, SegmentBytes: 64 << 10})
@@ -158,14 +167,16 @@ func (b *testBroker) Peers() (infos []peers.PeerInfo) {
 	return infos
 }
 
-func (b *testBroker) Trusted(name string) bool         { return !slices.Contains(b.unreachable, name) }
-func (b *testBroker) Address(name string) string       { return b.Layout.Members().Named(name).Backbone }
-func (*testBroker) LevelOf(string) uint64              { return topology.FormatLevel }
-func (b *testBroker) LacksMajority(entry.GroupID) bool { return !b.Trusted("b1") }
-func (*testBroker) OwnAlarm() apitypes.Alarm           { return apitypes.NoAlarm }
-func (b *testBroker) NextChange() <-chan struct{}      { return b.changed.Next() }
-func (b *testBroker) NextProgress() <-chan struct{}    { return b.progress.Next() }
-func (*testBroker) TellSite(string, []byte)            {}
+func (b *testBroker) Trusted(name string) bool   { return !slices.Contains(b.unreachable, name) }
+func (b *testBroker) Address(name string) string { return b.Layout.Members().Named(name).Backbone }
+func (*testBroker) LevelOf(string) uint64        { return topology.FormatLevel }
+func (b *testBroker) LacksMajority(g entry.GroupID) bool {
+	return !b.Trusted("b1") || slices.Contains(b.leaderless, g)
+}
+func (b *testBroker) OwnAlarm() apitypes.Alarm      { return b.alarm }
+func (b *testBroker) NextChange() <-chan struct{}   { return b.changed.Next() }
+func (b *testBroker) NextProgress() <-chan struct{} { return b.progress.Next() }
+func (*testBroker) TellSite(string, []byte)         {}
 
 func (b *testBroker) AskSite(ctx context.Context, to string, request []byte) ([]byte, error) {
 	var q question
@@ -184,7 +195,7 @@ func (b *testBroker) Replica(g entry.GroupID) (*raftgroup.Loop, *raftgroup.Check
 
 func (b *testBroker) Loop() *raftgroup.Loop                   { return b.replicas.Get(entry.Topology).loop }
 func (b *testBroker) Node() *replicate.Node                   { return b.replicas.Get(entry.Topology).node }
-func (*testBroker) FormatLevel() uint64                       { return topology.FormatLevel }
+func (b *testBroker) FormatLevel() uint64                     { return b.level }
 func (b *testBroker) AnticipateMembers(m *memberlist.Members) { b.Layout.Update(m) }
 
 func (b *testBroker) ChangeMembers(_ context.Context, change func(*memberlist.Members) (*memberlist.Members, error)) error {

@@ -1,7 +1,6 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +25,10 @@ func (NewRole) Unwrap() error { return cluster.ErrDataLost }
 type Superseded struct{ *entry.Takeover }
 
 func (e Superseded) Error() string {
+	if len(e.Cut.Positions) == 0 { // This broker's cluster is newer than the promotion.
+		return fmt.Sprintf("the standby %s was promoted at %s in place of a cluster at this broker's address, so this broker serves no more: all that it has confirmed is only here",
+			e.Broker, e.At.Format(time.RFC3339))
+	}
 	return fmt.Sprintf("the standby %s was promoted at %s, so this site serves no more: messages that it has confirmed since %s may be only here",
 		e.Broker, e.At.Format(time.RFC3339), e.Cut.At.Format(time.RFC3339))
 }
@@ -41,36 +44,65 @@ var errPromoting = errors.New("its own promotion has begun")
 // Promote makes this standby a cluster of its own. It only stores the new member list in the record, and ends the
 // broker with NewRole. The next start rewrites the data. A dry run only checks.
 func (s *Site) Promote(ctx context.Context, request apitypes.PromoteRequest) (*entry.Takeover, error) {
-	if err := s.checkPromotion(request.Force); err != nil {
+	if err := s.checkPromotion(request); err != nil {
 		return nil, err
 	}
-	// The new list marks all other brokers as lost. With "", this broker keeps its address.
-	members, err := s.Layout.Survivor("")
-	cut := s.record.Load().Cut
-	// checkPromotion has just seen a cut. If it is gone now, this broker has stopped being a standby (errOver).
-	if err != nil || cut == nil {
-		return nil, cmp.Or(err, errOver)
-	}
-	former := s.Layout.Members()
-	takeover := &entry.Takeover{Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, Cut: *cut, Earlier: former.Takeover}
 	if request.DryRun {
-		return takeover, nil
+		return s.newTakeover(ctx, *s.record.Load())
 	}
 	if err := s.excludeRivals(ctx, request.Force); err != nil {
 		return nil, err
 	}
-	// The new cluster begins with its links stopped, because the former site may be alive and still run them.
-	members.Takeover, members.LinksStopped = takeover, true
-	err = s.conclude(func(r Record) Record {
-		// The cut may have advanced since it was read above.
-		takeover.Cut = *r.Cut
-		r.Promoted = members
-		return r
-	})
-	if err == nil {
-		s.Life.Fail(NewRole("this standby was promoted"))
+	members, err := s.recordPromotion(ctx, request.AbandonSite)
+	if err != nil {
+		s.isPromoting.Store(false)
+		if request.AbandonSite {
+			s.haltSite(s.Life.Context(), 0)
+		}
+		return nil, err
 	}
-	return takeover, err
+	if request.AbandonSite {
+		s.dismissSite(s.Life.Context(), members)
+	}
+	s.Life.Fail(NewRole("this standby was promoted"))
+	return members.Takeover, nil
+}
+
+// newTakeover describes a promotion with the record's cut.
+func (s *Site) newTakeover(ctx context.Context, r Record) (*entry.Takeover, error) {
+	// checkPromotion has seen a cut. If it is gone now, this broker has stopped being a standby.
+	if r.Cut == nil {
+		return nil, errOver
+	}
+	former := s.Layout.Members()
+	return &entry.Takeover{
+		Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, Cut: *r.Cut,
+		Groups: s.describeGroups(ctx, r.Cut, len(former.Groups)), Earlier: former.Takeover,
+	}, nil
+}
+
+// recordPromotion stores the new cluster's member list in the record, and returns that list.
+func (s *Site) recordPromotion(ctx context.Context, fetchesRest bool) (members *memberlist.Members, err error) {
+	if fetchesRest {
+		if err := s.fetchRest(ctx); err != nil {
+			return nil, err
+		}
+	}
+	err = s.conclude(func(r Record) (Record, error) {
+		takeover, err := s.newTakeover(ctx, r)
+		if err != nil {
+			return r, err
+		}
+		// The new list marks all other brokers as lost. With "", this broker keeps its address.
+		if members, err = s.Layout.Survivor(""); err != nil {
+			return r, err
+		}
+		// The new cluster begins with its links stopped, because the former site may be alive and still run them.
+		members.Takeover, members.LinksStopped = takeover, true
+		r.Promoted = members
+		return r, nil
+	})
+	return members, err
 }
 
 // excludeRivals keeps two operators from promoting two standbys at once. Each standby marks itself before it asks
@@ -95,7 +127,7 @@ func (s *Site) excludeRivals(ctx context.Context, isForced bool) error {
 }
 
 // checkPromotion returns the reason why this broker must not be promoted now, or nil.
-func (s *Site) checkPromotion(isForced bool) error {
+func (s *Site) checkPromotion(request apitypes.PromoteRequest) error {
 	// A standby's CompleteUpTo is the time of its cut, or zero if it has none.
 	own := s.describe(s.Layout.Self())
 	switch {
@@ -104,19 +136,20 @@ func (s *Site) checkPromotion(isForced bool) error {
 	case !s.Layout.StandsBy():
 		return fmt.Errorf("%s is no standby", own.Name)
 	case own.CompleteUpTo.IsZero():
-		return fmt.Errorf("%s has not been complete yet, so it has nothing to promote", own.Name)
+		return fmt.Errorf("%s has not been complete yet, so it has nothing to promote: if the other site is lost for good, use mirrormq recover", own.Name)
 	case !s.hasListened.Load():
 		return fmt.Errorf("%s has only just started, and still looks for the active site: try again in %v", own.Name, listeningTime)
 	}
 	for _, b := range s.Describe().Standbys {
 		ahead := b.CompleteUpTo.Sub(own.CompleteUpTo)
+		siteRefusal := s.checkAbandonment(b.Name, request.AbandonSite)
 		switch {
-		case !b.Running && !isForced:
+		case !b.Running && !request.Force:
 			return fmt.Errorf("the standby %s can't be reached, and may have more, or be promoted already: start it, or make sure that it is down and give --force", b.Name)
 		case !b.Running:
 			// A forced promotion ignores an unreachable standby.
-		case b.ReachesActive:
-			return fmt.Errorf("%s still reaches a majority of the active site: run mirrormq standby switch there, which loses nothing", b.Name)
+		case b.ReachesActive && siteRefusal != nil:
+			return siteRefusal
 		case ahead > maxArrears:
 			return fmt.Errorf("%s has %v more than %s: promote that standby instead", b.Name, ahead.Round(time.Second), own.Name)
 		}
@@ -126,14 +159,18 @@ func (s *Site) checkPromotion(isForced bool) error {
 
 // conclude stores the record with which this broker stops being a standby. That happens by its own promotion, by a
 // planned switch, or by joining another promoted standby. Only the first call succeeds.
-func (s *Site) conclude(change func(Record) Record) error {
+func (s *Site) conclude(change func(Record) (Record, error)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.isOver {
 		return errOver
 	}
+	r, err := change(*s.record.Load())
+	if err != nil {
+		return err
+	}
 	s.mu.isOver = true
-	return s.store(change(*s.record.Load()))
+	return s.store(r)
 }
 
 // OnTakeover stops this broker, because another broker was promoted. The argument is the new cluster's member list.
@@ -158,6 +195,6 @@ func (s *Site) OnTakeover(successor *memberlist.Members) {
 		}
 	}
 	// As above, an error can be ignored: the broker ends anyway, and its next start asks the other brokers again.
-	_ = s.conclude(func(Record) Record { return Record{Takeover: takeover, Rejoin: rejoin} })
+	_ = s.conclude(func(Record) (Record, error) { return Record{Takeover: takeover, Rejoin: rejoin}, nil })
 	s.Life.Fail(NewRole("the standby " + takeover.Broker + " was promoted, and this broker joins it"))
 }

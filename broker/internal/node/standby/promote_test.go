@@ -92,6 +92,7 @@ func TestAfterATakeoverOnlyTheStandbysOfThatClusterRejoin(t *testing.T) {
 
 func TestASwitchNeedsBothSitesWhole(t *testing.T) {
 	for want, change := range map[string]func(*testBroker){
+		"promote --abandon-site":          func(b *testBroker) { b.leaderless = []entry.GroupID{1} },
 		"<nil>":                           func(*testBroker) {},
 		"b2 can't be reached":             func(b *testBroker) { b.unreachable = []string{"b2"} },
 		"the standby s2 can't be reached": func(b *testBroker) { b.unreachable = []string{"s2"} },

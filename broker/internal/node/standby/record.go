@@ -22,13 +22,15 @@ const recordFile = "record"
 
 // Record is what a broker remembers of its role among two sites. It is zero for most brokers.
 type Record struct {
-	// Cut is the newest cut that the standby's disk has in full. A promotion would begin there.
+	// Cut is the newest cut that the standby's disk has in full. A promotion would count the removals up to it.
 	Cut *entry.Cut `json:"cut,omitempty"`
 	// Saved lists the groups whose state at the cut is saved in a file. A standby saves that state before a leader's
 	// checkpoint takes the group beyond the cut. Invariant: no other group has applied entries beyond the cut.
 	Saved []entry.GroupID `json:"saved,omitempty"`
 	// Promoted holds the members of the cluster that this standby begins at its next start.
 	Promoted *memberlist.Members `json:"promoted,omitempty"`
+	// Staged is set once a promotion has written each group's new checkpoint to a file. It holds their positions.
+	Staged []entry.Position `json:"staged,omitempty"`
 	// Takeover is set if another broker was promoted.
 	Takeover *entry.Takeover `json:"takeover,omitempty"`
 	// Rejoin is set together with Takeover if this broker was a standby at the time of that promotion.
@@ -50,6 +52,8 @@ func pathOf(data datadir.Directory, name string) string {
 
 func stateFile(g entry.GroupID) string { return fmt.Sprintf("%d.state", g) }
 
+func stagedFile(g entry.GroupID) string { return fmt.Sprintf("%d.staged", g) }
+
 // ReadRecord returns the record in a data directory, which need not exist.
 func ReadRecord(data datadir.Directory) (r Record, err error) {
 	err = readFile(data, recordFile, func(in io.Reader) error { return json.NewDecoder(in).Decode(&r) })
@@ -59,12 +63,12 @@ func ReadRecord(data datadir.Directory) (r Record, err error) {
 	return r, err
 }
 
-// Write stores the record durably. If the record lists no saved state, Write removes the files of all saved states.
+// Write stores the record durably. If the record lists no saved or staged state, Write removes the files of all states.
 func (r Record) Write(data datadir.Directory) error {
 	if err := writeFile(data, recordFile, func(out io.Writer) error { return json.NewEncoder(out).Encode(r) }); err != nil {
 		return err
 	}
-	if len(r.Saved) > 0 {
+	if len(r.Saved)+len(r.Staged) > 0 {
 		return nil
 	}
 	all, err := data.Files.ReadDir(pathOf(data, ""))
@@ -88,6 +92,19 @@ func ReadSaved[T any](data datadir.Directory, g entry.GroupID, decode func(io.Re
 	return state, err
 }
 
+// Stage writes a group's checkpoint for the new cluster to a file.
+func Stage(data datadir.Directory, g entry.GroupID, checkpoint func(io.Writer) error) error {
+	return writeFile(data, stagedFile(g), checkpoint)
+}
+
+// CopyStaged writes the checkpoint that Stage has stored.
+func CopyStaged(data datadir.Directory, g entry.GroupID, to io.Writer) error {
+	return readFile(data, stagedFile(g), func(in io.Reader) error {
+		_, err := io.Copy(to, in)
+		return err
+	})
+}
+
 func readFile(data datadir.Directory, name string, decode func(io.Reader) error) error {
 	file, err := files.Open(data.Files, pathOf(data, name))
 	if err != nil {
@@ -101,10 +118,10 @@ func readFile(data datadir.Directory, name string, decode func(io.Reader) error)
 	if err == nil {
 		_, err = io.Copy(io.Discard, in) // The checksum comes last.
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, syscall.ENOSPC) { // A full disk fails the writer of CopyStaged.
 		return &log.DamagedError{File: file.Name(), Reason: err.Error()}
 	}
-	return nil
+	return err
 }
 
 // writeFile replaces a file durably and atomically.

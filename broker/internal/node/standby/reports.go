@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -12,8 +13,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// reportInterval is how often a standby tells all other brokers of its state.
-const reportInterval = 250 * time.Millisecond
+const (
+	// reportInterval is how often a standby tells all other brokers of its state.
+	reportInterval = 250 * time.Millisecond
+	// briefDrought is how long cuts may fail, as during an election, before the standby reports the cause.
+	briefDrought = 5 * time.Second
+)
 
 // sendReports sends this standby's state to all reachable brokers of both sites, until ctx ends. It waits for no
 // answer, because the next report replaces a lost one.
@@ -35,12 +40,25 @@ func (s *Site) ownReport() apitypes.Standby {
 	r := s.record.Load()
 	own := apitypes.Standby{
 		CatchingUp:    r.Cut == nil || len(r.Saved) > 0 || s.transfers.Load() > 0,
-		ReachesActive: !s.cluster.LacksMajority(entry.Topology), Alarm: s.cluster.OwnAlarm(),
+		ReachesActive: !s.cluster.LacksMajority(entry.Topology), Alarm: s.cluster.OwnAlarm(), Obstacle: s.obstacle(),
 	}
 	if r.Cut != nil {
 		own.CompleteUpTo = r.Cut.At
 	}
 	return own
+}
+
+// obstacle says why the active site names no cut. It is "" while cuts come, or have failed only briefly.
+func (s *Site) obstacle() string {
+	for g := range entry.GroupID(s.Layout.Groups() + 1) {
+		if s.cluster.LacksMajority(g) {
+			return fmt.Sprintf("group %d has no majority", g)
+		}
+	}
+	if d := s.drought.Load(); d.cause != nil && time.Since(d.since) > briefDrought {
+		return "a group gives no answer (" + d.cause.Error() + ")"
+	}
+	return ""
 }
 
 // Describe returns what this broker knows of the standby site.
@@ -89,6 +107,9 @@ func DescribeTakeover(t *entry.Takeover) *apitypes.Takeover {
 	v := &apitypes.Takeover{Broker: t.Broker, At: t.At, CompleteUpTo: t.Cut.At, From: t.From, Indexes: make(map[uint32]uint64)}
 	for g, position := range t.Cut.Positions {
 		v.Indexes[uint32(g)] = position.Index
+	}
+	for id, g := range t.Groups {
+		v.Groups = append(v.Groups, apitypes.TakenGroup{ID: uint32(id), CompleteUpTo: g.CompleteUpTo, Term: g.End.Term, Index: g.End.Index})
 	}
 	return v
 }

@@ -1,12 +1,16 @@
 package standby
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 )
@@ -22,7 +26,7 @@ func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 	if r.Rejoin.IsSetAside {
 		return nil
 	}
-	aside := filepath.Join(data.Path, "before-"+r.Takeover.At.Format("20060102T150405Z"))
+	aside := asideOf(data, r)
 	// Move the files that make this broker a member of its former cluster, the log, and the streams' directory.
 	for _, name := range append(datadir.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
 		if err := moveTree(data.Files, data.Path, aside, name); err != nil {
@@ -35,6 +39,44 @@ func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 	logger.Warn("this broker has set its standby's data aside: they may have more than the promoted standby had, so run mirrormq salvage before you delete them", "directory", aside)
 	r.Rejoin.IsSetAside = true
 	return r.Write(data)
+}
+
+func asideOf(data datadir.Directory, r Record) string {
+	return filepath.Join(data.Path, "before-"+r.Takeover.At.Format("20060102T150405Z"))
+}
+
+// AwaitRoom waits until this broker can join the promoted one without harm. As a voter, it would block all publishers
+// with a disk alarm. So it needs room for a new replica of the size of its former data, and as much again for that
+// replica's growth. The callback "room" returns the bytes that are left until the alarm, and "waits" gets the reason
+// of a wait. REQUIRES: SetAside has succeeded.
+func AwaitRoom(ctx context.Context, data datadir.Directory, r Record, room func() int64, waits func(reason string)) error {
+	aside := asideOf(data, r)
+	for isFirst := true; room() < 2*sizeOfTree(data.Files, aside); isFirst = false {
+		if isFirst {
+			waits(fmt.Sprintf("this broker joins the promoted %s once its disk has room for a new replica: run mirrormq salvage --data %s, and delete that directory",
+				r.Takeover.Broker, aside))
+		}
+		if err := base.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sizeOfTree returns the size of a file, or of all files below a directory. It skips what it can't read.
+func sizeOfTree(system files.System, path string) (bytes int64) {
+	info, err := system.Stat(path)
+	if err != nil {
+		return 0
+	}
+	if !info.IsDir() {
+		return info.Size()
+	}
+	children, _ := system.ReadDir(path) // An operator may be deleting it.
+	for _, child := range children {
+		bytes += sizeOfTree(system, filepath.Join(path, child.Name()))
+	}
+	return bytes
 }
 
 // moveTree moves a file, or a directory with all below it, if it exists. files.System renames only files.

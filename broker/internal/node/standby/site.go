@@ -37,6 +37,10 @@ type Config struct {
 	Log    *log.Log
 	Clock  func() time.Time
 	Logger *slog.Logger
+	// Disk returns the free space of the data directory's disk, and the limit of its alarm, in bytes.
+	Disk func() (free, limit int64)
+	// StreamBytes returns the size of the streams in the local replica of a queue group.
+	StreamBytes func(context.Context, entry.GroupID) int64
 }
 
 // brokers is what a Site needs of cluster.Cluster.
@@ -79,6 +83,10 @@ type Site struct {
 	isPromoting atomic.Bool
 	// hasListened is true once the active site has had the time to connect to this standby.
 	hasListened atomic.Bool
+	drought     atomic.Pointer[drought]
+	isRelieving atomic.Bool // see full_disk.go
+	// haltedUntil is nil unless a standby has asked this broker to propose nothing: see abandon.go.
+	haltedUntil atomic.Pointer[time.Time]
 
 	// The groups' loops read these fields. They change only while mu is held. The record is what this broker keeps on
 	// disk about its role, such as the newest cut that it has in full.
@@ -101,6 +109,7 @@ func New(c Config, r Record) *Site {
 	s := &Site{Config: c}
 	s.record.Store(&r)
 	s.isLimited.Store(r.Cut != nil)
+	s.drought.Store(&drought{since: time.Now()})
 	return s
 }
 
@@ -139,22 +148,29 @@ func (s *Site) store(r Record) error {
 // one field is set:
 //   - Cut asks the topology's leader for a new cut.
 //   - Reading asks a leader where its logs end.
+//   - Backlog asks a leader how much its group holds.
 //   - Report carries a standby's state.
 //   - Yield asks a standby to agree to the sender's promotion.
+//   - Halt asks a broker to propose nothing for that long, and where the logs end that it leads.
+//   - Promoted tells a broker that the sender was promoted, and holds the new cluster's members.
 type question struct {
-	Cut     *cutRequest       `json:"cut,omitempty"`
-	Reading *reading          `json:"reading,omitempty"`
-	Report  *apitypes.Standby `json:"report,omitempty"`
-	Yield   bool              `json:"yield,omitempty"`
+	Cut      *cutRequest         `json:"cut,omitempty"`
+	Reading  *reading            `json:"reading,omitempty"`
+	Backlog  *backlogRequest     `json:"backlog,omitempty"`
+	Report   *apitypes.Standby   `json:"report,omitempty"`
+	Yield    bool                `json:"yield,omitempty"`
+	Halt     *time.Duration      `json:"halt,omitempty"`
+	Promoted *memberlist.Members `json:"promoted,omitempty"`
 }
 
-// answer is the reply to a question. Refusal is the text of an error. Ends answers a Reading. Cut answers a request
-// for a cut, with Members if the standby's member list is outdated.
+// answer is the reply to a question. Refusal is the text of an error. Ends answers a Reading or a Halt. Cut answers
+// a request for a cut, with Members if the standby's member list is outdated.
 type answer struct {
 	Refusal string                           `json:"refusal,omitempty"`
 	Cut     *entry.Cut                       `json:"cut,omitempty"`
 	Members *memberlist.Members              `json:"members,omitempty"`
 	Ends    map[entry.GroupID]entry.Position `json:"ends,omitempty"`
+	Backlog backlog                          `json:"backlog,omitzero"`
 }
 
 // ask sends a question to a broker, and waits for the answer. If the broker refuses, ask returns the refusal as an
@@ -186,12 +202,18 @@ func (s *Site) Answer(from string, request []byte) []byte {
 		a, err = s.answerCutRequest(ctx, from, *q.Cut)
 	case q.Reading != nil:
 		a.Ends, err = s.readEnds(ctx, *q.Reading)
+	case q.Backlog != nil:
+		a.Backlog, err = s.tellBacklog(ctx, from, *q.Backlog)
 	case q.Report != nil:
 		s.reports.Put(from, q.Report)
 	case q.Yield:
 		if s.isPromoting.Load() {
 			err = errPromoting
 		}
+	case q.Halt != nil:
+		a.Ends = s.halt(ctx, *q.Halt)
+	case q.Promoted != nil && q.Promoted.Takeover.Of(s.Layout.Members().Cluster) != nil:
+		s.OnTakeover(q.Promoted)
 	default:
 		err = errors.New("this release doesn't know the question")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
@@ -21,6 +22,11 @@ const maxSwitchLag = 10 * time.Second
 
 // CheckSwitch returns an error unless both sites are ready for a planned switch.
 func (s *Site) CheckSwitch() error {
+	for g := range entry.GroupID(s.Layout.Groups() + 1) {
+		if s.cluster.LacksMajority(g) && len(s.Layout.Standbys()) > 0 {
+			return fmt.Errorf("group %d has no majority: start its brokers, or run mirrormq promote --abandon-site at a standby", g)
+		}
+	}
 	for _, p := range s.cluster.Peers() {
 		if !p.Up {
 			return fmt.Errorf("%s can't be reached: start it, or remove it", p.Name)
@@ -43,7 +49,7 @@ func (s *Site) CheckSwitch() error {
 // first erases the cut from its record, and lets its groups apply without a limit. Only then does it change its
 // state in the member list to "joining", after which it becomes a voter like any joining broker.
 func (s *Site) joinActiveSite(ctx context.Context) error {
-	if err := s.conclude(func(Record) Record { return Record{} }); err != nil {
+	if err := s.conclude(func(Record) (Record, error) { return Record{}, nil }); err != nil {
 		return err
 	}
 	s.isLimited.Store(false)

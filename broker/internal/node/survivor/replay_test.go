@@ -2,7 +2,6 @@ package survivor
 
 import (
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"io"
 	"io/fs"
@@ -11,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -73,15 +71,4 @@ func TestAPromotionKeepsALostSegmentListed(t *testing.T) {
 	s, checkpoint := newOutdatedStandby(t, true)
 	s.writeCheckpoint(checkpoint)
 	s.expectSegments(0, 1)
-}
-
-func TestASavedStateForgetsTheSegmentsThatAFinishedCatchUpRemoved(t *testing.T) {
-	s, checkpoint := newOutdatedStandby(t, true)
-	var saved bytes.Buffer
-	out := gzip.NewWriter(&saved)
-	_, err := out.Write(checkpoint)
-	testsupport.Must(t, errors.Join(err, out.Close(), s.data.Files.MkdirAll("/standby", 0o700)))
-	testsupport.Must(t, files.WriteAtomically(s.data.Files, "/standby/1.state", saved.Bytes()))
-	s.saved = []entry.GroupID{1}
-	s.expectSegments(1)
 }

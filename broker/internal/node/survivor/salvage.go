@@ -19,7 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// A promoted standby has the messages only up to its cut. The lost site may have confirmed later messages. If its
+// A promoted standby has the messages only up to the ends of its logs. The lost site may have confirmed later messages. If its
 // data directories can still be read, Salvage writes those messages into a backup, which an operator can restore at
 // the promoted site.
 
@@ -53,7 +53,7 @@ type remnant struct {
 	streams *bodies.StreamParts
 }
 
-// Salvage writes a backup of the messages that wait in the queues of a lost site, and were stored after the cut. It
+// Salvage writes a backup of the messages that wait in the queues of a lost site, and that the standby lacked. It
 // takes each group from the survivor whose log of that group ends latest.
 func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.Writer) (Salvaged, error) {
 	found := Salvaged{Streams: []string{}, Unread: []uint32{}}
@@ -67,7 +67,8 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 	var remnants []remnant
 	var streams []*topology.Queue
 	for g := range newest.layout.QueueGroups() {
-		r, err := mostComplete(survivors, g).readRemnant(g, t.Indexes[uint32(g)])
+		fullest := mostComplete(survivors, g)
+		r, err := fullest.readRemnant(g, fullest.sharedWith(t, g))
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
@@ -106,6 +107,20 @@ func mostComplete(survivors []*Survivor, g entry.GroupID) *Survivor {
 		return last
 	}
 	return slices.MaxFunc(survivors, func(a, b *Survivor) int { return end(a).Compare(end(b)) })
+}
+
+// sharedWith returns the index up to which the promoted standby had the same entries of a group as this broker. The
+// standby's last entries may come from a deposed leader, and only those up to its cut are sure to be committed.
+func (s *Survivor) sharedWith(t *apitypes.Takeover, g entry.GroupID) uint64 {
+	if int(g) >= len(t.Groups) {
+		return t.Indexes[uint32(g)]
+	}
+	end := t.Groups[g]
+	_, last, _ := s.log.Bounds(g)
+	if term, err := s.log.Term(g, end.Index); last.Term == end.Term || (err == nil && term == end.Term) {
+		return end.Index
+	}
+	return t.Indexes[uint32(g)]
 }
 
 // readRemnant replays a group's log, as a start of its broker would. The caller must close the streams' files.

@@ -124,6 +124,17 @@ func expectBodies(t *testing.T, backup *backupfile.Reader, want ...string) {
 	}
 }
 
+func TestASalvageSkipsWhatTheStandbyHadOfTheSameLeader(t *testing.T) {
+	b := newLostBroker(t, "q", queue.Settings{})
+	b.store(cutTime, publish("at the cut"), publish("crossed"), publish("lost"))
+	for term, want := range map[uint64]uint64{b.last.Term: 3, b.last.Term + 1: 2} {
+		takeover := &apitypes.Takeover{Indexes: map[uint32]uint64{1: 2}, Groups: []apitypes.TakenGroup{{}, {Term: term, Index: 3}}}
+		if got := b.sharedWith(takeover, 1); got != want {
+			t.Errorf("BROKEN PROMISE: if the standby's entry 3 has the term %d, the salvage begins after %d, want %d", term, got, want)
+		}
+	}
+}
+
 func TestASalvageTakesTheMessagesAfterTheCut(t *testing.T) {
 	b := newLostBroker(t, "q", queue.Settings{})
 	b.store(cutTime, publish("at the cut"), publish("first"), publish("second"))

@@ -213,9 +213,8 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		// promise). A replica doesn't lead while its log is behind its promise, so the new log starts there.
 		last = s.promises.Of(id)
 		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
-		// Apply the ops as a made-up entry: a batch with one submission. The entry's term is 0, because queues ignore
-		// it. The submission's two zeros are a gateway's session and a sequence number, which session 0 doesn't need.
-		if err := apply(0, last.Index, queue.AppendSubmission(queue.AppendBatch(nil, time.Now().UnixNano()), 0, 0, ops)); err != nil {
+		// Apply the ops as a made-up entry. Its term is 0, because queues ignore it.
+		if err := apply(0, last.Index, batchOf(time.Now().UnixNano(), ops)); err != nil {
 			return err
 		}
 	}
@@ -248,7 +247,7 @@ func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
 }
 
 // checkRole returns an error if the data belong to a standby that has a cut. Begin would replay each log to its
-// end. But a standby gets each log at a different pace, so its groups are consistent only at the cut.
+// end. But a standby gets each log at a different pace, so only the removals up to its cut are safe.
 func (s *Survivor) checkRole() error {
 	r, err := standby.ReadRecord(s.directory())
 	if r.Cut != nil {

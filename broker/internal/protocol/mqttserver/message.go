@@ -99,7 +99,7 @@ func (m *message) encodeProperties(form mqttstate.KeyForm, producer, sequence ui
 	p := m.amqpProperties(form)
 	p.Headers[envelopeHeader] = m.appendEnvelope(nil)
 	if sequence > 0 {
-		p.Headers[producerHeader], p.Headers[sequenceHeader] = "mqtt-"+strconv.FormatUint(producer, 16), int64(sequence)
+		p.Headers[producerHeader], p.Headers[sequenceHeader] = mqttstate.ProducerPrefix+strconv.FormatUint(producer, 16), int64(sequence)
 	}
 	return p.Append(nil)
 }

@@ -29,7 +29,7 @@ import (
 
 const (
 	// PositionPrefix begins the names of the positions, which the topology stores as hidden parameters.
-	PositionPrefix = "mirrormq-position-"
+	PositionPrefix = parameters.PositionPrefix
 	// positionInterval is the shortest time between two commits of one shovel.
 	positionInterval = time.Second
 	// clockMargin is how far the source's clock may be behind this broker's.

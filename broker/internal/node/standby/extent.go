@@ -1,0 +1,40 @@
+package standby
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
+
+// describeGroups says how much of each group this standby's disk has now.
+func (s *Site) describeGroups(ctx context.Context, cut *entry.Cut, groups int) []entry.TakenGroup {
+	taken := make([]entry.TakenGroup, groups)
+	for g := range entry.GroupID(groups) {
+		_, end, _ := s.Log.Bounds(g)
+		if !s.storesEntry(ctx, g, end) { // A loss of power could still take it.
+			end = cut.NeedOf(g)
+		}
+		taken[g] = entry.TakenGroup{End: end, CompleteUpTo: cut.At}
+		if at := s.lastProposal(g, cut.Of(g).Index, end.Index); at.After(cut.At) {
+			taken[g].CompleteUpTo = at
+		}
+	}
+	return taken
+}
+
+// lastProposal returns when the leader proposed the last batch in a range of a group's entries, which excludes its
+// lower bound. The group has confirmed no later entry before that time. The result is zero if it finds no batch.
+func (s *Site) lastProposal(g entry.GroupID, after, upto uint64) time.Time {
+	// In all groups, a batch begins with one byte for its version, and eight for the leader's time.
+	const timeEnd = 1 + 8
+	for index := upto; index > max(after, s.Log.Floor(g).Index); index-- {
+		e, err := s.Log.ReadEntry(g, index, nil)
+		if err == nil && e.Kind == 0 && len(e.Payload) >= timeEnd {
+			at := int64(binary.LittleEndian.Uint64(e.Payload[1:timeEnd]))
+			return time.Unix(0, min(at, s.Clock().UnixNano())).UTC()
+		}
+	}
+	return time.Time{}
+}
