@@ -58,11 +58,12 @@ tls:
 # Spreads the pods evenly over the nodes' zones, and tells each broker its zone.
 zones: false
 
-# Runs the brokers as the standby site of another cluster: see "Disaster recovery" in the manual.
+# Makes the brokers one of two sites: see "Disaster recovery" in the manual.
 standby:
-  # The other site's backbone addresses, as HOST:6222 with commas between them.
+  # The other site's backbone addresses, as HOST:6222 with commas between them. With it, the pods found no cluster:
+  # they join as standbys, or as active brokers once this site is the active one.
   join: ""
-  # The end of the pods' names as the other site resolves them, after the namespace.
+  # The end of the pods' names as both sites resolve them, after the namespace.
   domain: svc
 
 # A PodMonitor for Prometheus's operator.

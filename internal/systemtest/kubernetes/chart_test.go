@@ -116,6 +116,17 @@ func TestTheChartOpensEveryListener(t *testing.T) {
 	}
 }
 
+func TestTheChartsPodsFindTheirRoleAmongTwoSites(t *testing.T) {
+	text, err := render(t, "east", "{image: mirrormq, standby: {join: 'west-0:6222', domain: svc.east.example}}")
+	testsupport.Must(t, err)
+	for _, want := range []string{
+		"- --discover=$(POD_NAME).east-brokers.$(POD_NAMESPACE).svc.east.example:6222\n", "- --cluster-size=3\n",
+		"- --standby\n", "- --join=west-0:6222\n", `{path: "/readyz?or=standby", port: http}`,
+	} {
+		testsupport.ExpectText(t, "the manifest", text, want)
+	}
+}
+
 func TestTheChartRefusesWrongValues(t *testing.T) {
 	for changes, want := range map[string]string{
 		"{}":                              "image: name your image",

@@ -200,17 +200,15 @@ spec:
             {{- if $hasDefinitions }}
             - --load-definitions=/etc/mirrormq/definitions
             {{- end }}
-            {{- if $standby.join }}
-            - --standby
-            - --join={{ $standby.join }}
-            # The active site must resolve this name, and reach the pod.
-            - --backbone=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).{{ or $standby.domain "svc" }}:6222
-            {{- else }}
             - --backbone=0.0.0.0:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
-            - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).svc:6222
+            - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).{{ or $standby.domain "svc" }}:6222
             # Keep this equal to replicas.
             - --cluster-size={{ .Values.replicas }}
+            {{- if $standby.join }}
+            # An empty pod joins the active site, with the role of the other pods here.
+            - --standby
+            - --join={{ $standby.join }}
             {{- end }}
             - --stop-timeout=30s
           env:
@@ -269,7 +267,7 @@ spec:
           # A broker is ready if it can serve clients. Without a majority, all brokers stay unready
           # and keep waiting.
           readinessProbe:
-            httpGet: {path: {{ if $standby.join }}/startedz{{ else }}/readyz{{ end }}, port: http}
+            httpGet: {path: {{ if $standby.join }}"/readyz?or=standby"{{ else }}/readyz{{ end }}, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
