@@ -24,6 +24,8 @@ const lineQueue = 100 * time.Millisecond
 type Line struct {
 	// LossPercent and BytesPerSecond apply to each direction. A rate of 0 means no limit.
 	LossPercent, BytesPerSecond atomic.Int64
+	// ExtraDelay is added to each direction, in nanoseconds.
+	ExtraDelay atomic.Int64
 	// Carried counts the bytes of both directions.
 	Carried atomic.Int64
 
@@ -76,7 +78,7 @@ func (l *Line) take(device *os.File, packets chan<- packet, oneWay time.Duration
 		}
 		busyUntil = time.Now().Add(wait)
 		l.Carried.Add(int64(n))
-		packets <- packet{bytes.Clone(buffer[:n]), busyUntil.Add(oneWay)}
+		packets <- packet{bytes.Clone(buffer[:n]), busyUntil.Add(oneWay + time.Duration(l.ExtraDelay.Load()))}
 	}
 }
 

@@ -40,15 +40,20 @@ type siteBroker struct {
 }
 
 func newTwoSites(t *testing.T) *twoSites {
+	return newSitesAt(t, 80*time.Millisecond, FarSite, NearSite, NearSite, NearSite)
+}
+
+// newSitesAt takes the line's round trip, the standby's end of the line, and that of each active broker.
+func newSitesAt(t *testing.T, roundTrip time.Duration, standby string, active ...string) *twoSites {
 	if lacks := missing(); lacks != "" {
 		testsupport.Impossible(t, "two sites need "+lacks)
 	}
-	line, err := NewLine(80 * time.Millisecond)
+	line, err := NewLine(roundTrip)
 	testsupport.Must(t, err)
 	t.Cleanup(func() { testsupport.Must(t, line.Close()) })
-	s := &twoSites{t: t, line: line, standby: newSiteBroker(t, "s1", FarSite, 0)}
-	for i := range 3 {
-		s.active = append(s.active, newSiteBroker(t, fmt.Sprint("b", i+1), NearSite, i))
+	s := &twoSites{t: t, line: line, standby: newSiteBroker(t, "s1", standby, len(active))}
+	for i, host := range active {
+		s.active = append(s.active, newSiteBroker(t, fmt.Sprint("b", i+1), host, i))
 	}
 	s.startActive()
 	for _, b := range s.active {

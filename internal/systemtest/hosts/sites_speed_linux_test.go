@@ -15,6 +15,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/bench"
+	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -26,6 +27,8 @@ func TestMeasureStandby(t *testing.T) {
 		t.Skip(`skipped: "make measure NAME=standby" runs this measurement`)
 	}
 	t.Run("load", measureStandbyLoad)
+	t.Run("confirms", measureConfirms)
+	t.Run("slow-broker", measureSlowBroker)
 	t.Run("lines", measureBadLines)
 	t.Run("outage", measureOutage)
 	t.Run("failover", measureFailover)
@@ -38,38 +41,107 @@ func newCompleteSites(t *testing.T) *twoSites {
 	return s
 }
 
-// typical runs that scenario at the active site. A rate of 0 means no limit.
-func (s *twoSites) typical(what string, rate int, lasts time.Duration) {
+// typical runs that scenario at the active brokers of the near site. A rate of 0 means no limit. It returns the result,
+// and the longest lag in seconds.
+func (s *twoSites) typical(what string, rate int, lasts time.Duration) (result report.Report, longestLag float64) {
 	all := bench.Scenarios()
 	scenario := all[slices.IndexFunc(all, func(s bench.Named) bool { return s.Name == "typical" })].Scenario
 	scenario.WarmUp, scenario.Duration, scenario.Rate = 3*time.Second, lasts, float64(rate)
 	var target bench.Target
 	for _, b := range s.active {
-		target.URLs, target.PIDs = append(target.URLs, b.url()), append(target.PIDs, b.process.Process.Pid)
+		if b.host == NearSite {
+			target.URLs, target.PIDs = append(target.URLs, b.url()), append(target.PIDs, b.process.Process.Pid)
+		}
 	}
 	ctx, stop := context.WithCancel(s.t.Context())
-	lags := make(chan string, 1)
-	go func() { lags <- s.watchLag(ctx) }()
+	watched := make(chan []float64, 1)
+	go func() { watched <- s.watchLag(ctx) }()
 	result, err := bench.Run(ctx, target, scenario)
 	stop()
 	testsupport.Must(s.t, err)
-	fmt.Printf("%s: %.0f events/s, %v of the active site's CPU for each, confirm p50 %v, longest %v%s\n", what, result.Rate(),
-		result.CPUPerMessage().Round(time.Microsecond), result.Confirm.P50.Round(100*time.Microsecond), result.Confirm.Max.Round(time.Millisecond), <-lags)
+	const precision = 100 * time.Microsecond
+	fmt.Printf("%s: %.0f events/s, %v of the active site's CPU for each, confirm p50 %v, p99 %v, longest %v", what, result.Rate(),
+		result.CPUPerMessage().Round(time.Microsecond), result.Confirm.P50.Round(precision), result.Confirm.P99.Round(precision), result.Confirm.Max.Round(time.Millisecond))
+	if lags := <-watched; len(lags) > 0 {
+		longestLag = slices.Max(lags)
+		fmt.Printf("; lag p50 %.1f s, longest %.1f s", lags[len(lags)/2], longestLag)
+	}
+	fmt.Println()
+	return result, longestLag
 }
 
-// watchLag describes the lag that the active site shows until ctx ends.
-func (s *twoSites) watchLag(ctx context.Context) string {
-	var lags []float64
+// watchLag returns the lags that the active site shows until ctx ends, in ascending order.
+func (s *twoSites) watchLag(ctx context.Context) (lags []float64) {
 	for base.Sleep(ctx, 700*time.Millisecond) == nil {
 		if all, _ := s.active[0].standbys(); len(all) > 0 && all[0].Lag != nil {
 			lags = append(lags, *all[0].Lag)
 		}
 	}
-	if len(lags) == 0 {
-		return ""
-	}
 	slices.Sort(lags)
-	return fmt.Sprintf("; lag p50 %.1f s, longest %.1f s", lags[len(lags)/2], slices.Max(lags))
+	return lags
+}
+
+// A fourth mirror in the standby's place costs the shared processors and disks as much. It is drained, so it leads nothing.
+func measureConfirms(t *testing.T) {
+	const rounds, rate, allowed = 3, 500, 1.2
+	starts := []struct {
+		name  string
+		start func(*twoSites)
+	}{
+		{"with a passive mirror", func(s *twoSites) {
+			s.standby.serve("--join", s.active[0].address(6222))
+			s.active[0].insist("set", "groups", "4")
+			s.active[0].insist("set", "copies", "4")
+			s.active[0].insist("drain", s.standby.name)
+		}},
+		{"with a standby", func(s *twoSites) {
+			s.active[0].insist("set", "groups", "4")
+			s.standby.standBy(s.active[0])
+			s.active[0].awaitStandbys(1)
+		}},
+	}
+	var p99s [2][]time.Duration
+	for range rounds {
+		for i, c := range starts {
+			t.Run(c.name, func(t *testing.T) {
+				s := newTwoSites(t)
+				c.start(s)
+				result, _ := s.typical(c.name, rate, 10*time.Second)
+				p99s[i] = append(p99s[i], result.Confirm.P99)
+			})
+		}
+	}
+	if t.Failed() {
+		return
+	}
+	median := func(all []time.Duration) float64 { return float64(slices.Sorted(slices.Values(all))[len(all)/2]) }
+	ratio := median(p99s[1]) / median(p99s[0])
+	fmt.Printf("the p99 of confirms with a standby is %.2f of that with a passive mirror\n", ratio)
+	if ratio > allowed {
+		t.Errorf("want at most %v", allowed)
+	}
+}
+
+// One active broker moves 300 ms away under load. A publisher at b1 uses a queue that b1 leads.
+func measureSlowBroker(t *testing.T) {
+	s := newSitesAt(t, 0, NearSite, NearSite, NearSite, FarSite)
+	b1 := s.active[0]
+	b1.do("queue", "declare", "backlog", "--arg", "x-queue-leader-locator=client-local")
+	s.standby.standBy(b1)
+	b1.awaitStandbys(1)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	longest := make(chan time.Duration, 1)
+	go func() { longest <- longestPause(ctx, b1) }()
+	slowing := time.AfterFunc(5*time.Second, func() { s.line.ExtraDelay.Store(int64(300 * time.Millisecond)) })
+	defer slowing.Stop()
+	_, lag := s.typical("one active broker 300 ms away", lightLoad, 30*time.Second)
+	stop()
+	pause := <-longest
+	fmt.Printf("the longest pause of a healthy queue's publisher is %v\n", pause.Round(time.Millisecond))
+	if lag >= 5 || pause >= 300*time.Millisecond {
+		t.Error("want a lag below 5 s, and no pause as long as the slow broker's delay")
+	}
 }
 
 // The standby and the line share the active site's processors. So that site's CPU time says more than its rate.
