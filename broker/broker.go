@@ -36,6 +36,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -100,6 +101,7 @@ type Broker struct {
 	alarms        *alarms.Monitor
 	operations    *operations.Source
 	http          *httpserver.Server
+	access        *localaccess.Access
 	migrations    *migration.Service
 	endpoint      *membership.Endpoint
 	layout        *placement.Layout
@@ -110,7 +112,7 @@ type Broker struct {
 	backends      *login.Backends
 	logins        *login.Checker
 	emitters      *emitters
-	eventExchange *eventexchange.Exchange // nil while it is off
+	eventExchange *eventexchange.Switch
 	clusterAlarms *clusterAlarms
 	syncs         health.Syncs         // measures the log's syncs
 	memoryLog     *raftgroup.MemoryLog // holds the messages of this broker's in-memory queues

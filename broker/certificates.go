@@ -72,7 +72,9 @@ func (b *Broker) joinedHosts() (hosts []string) {
 // certificates stay in use.
 func (b *Broker) ReloadCertificates() error {
 	var errs []error
-	for _, source := range b.certificates.all() {
+	current := b.certificates
+	current.clients.Sources = b.listeners.CertificateSources() // Plugins may have added some since the start.
+	for _, source := range current.all() {
 		errs = append(errs, source.Reload())
 	}
 	return errors.Join(errs...)

@@ -245,6 +245,10 @@ type Config struct {
 	// OnStopRequest is called when an administrator asks the broker to stop, as rabbitmqctl stop does.
 	// It must not block, and should lead to a call of Stop. Default: such requests are refused.
 	OnStopRequest func()
+	// ReadPlugins returns this configuration as RabbitMQ's enabled plugins now change it, with warnings for the operator.
+	// The broker calls it for rabbitmq-plugins, and applies EventExchange and all listeners but AMQP and AMQPS. Only new
+	// listeners get the returned TLS settings. Default: such requests change nothing.
+	ReadPlugins func() (c Config, warnings []string, err error)
 	// OnFreed gets an estimate of the memory that a group has just stopped using, in bytes. Go would notice that only at
 	// its next collection, which takes minutes in an idle program. It must not block, and may be nil.
 	OnFreed func(bytes uint64)

@@ -8,7 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/eventexchange"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/spans"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -34,16 +33,17 @@ func (c Config) validateEvents(refuse func(flag, format string, args ...any)) {
 	}
 }
 
-// openEventExchange leaves b.eventExchange nil unless it is turned on. REQUIRES: the topology's loop does not run yet.
+// openEventExchange creates the switch of the events. REQUIRES: the topology's loop does not run yet.
 func (b *Broker) openEventExchange() {
-	if !b.config.EventExchange {
-		return
+	create := func() *eventexchange.Exchange {
+		return &eventexchange.Exchange{
+			Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
+			MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.emitters.newPublisher("event", 0), Place: b.placeOfGroup,
+		}
 	}
-	b.eventExchange = &eventexchange.Exchange{
-		Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
-		MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.emitters.newPublisher("event", 0), Place: b.placeOfGroup,
-	}
+	b.eventExchange = eventexchange.NewSwitch(create, b.metadata.SetWatching)
 	b.metadata.WatchEvents(b.session, b.eventExchange.OnChanges)
+	b.eventExchange.Set(b.config.EventExchange)
 }
 
 func (b *Broker) placeOfGroup(id entry.GroupID) (leader string, members []string) {
@@ -55,33 +55,20 @@ func (b *Broker) placeOfGroup(id entry.GroupID) (leader string, members []string
 
 // flushEvents waits briefly for the events of the connections that a stop has closed.
 func (b *Broker) flushEvents(ctx context.Context) {
-	if b.eventExchange != nil {
-		ctx, cancel := context.WithTimeout(ctx, eventGrace)
-		defer cancel()
-		b.eventExchange.Publisher.Flush(ctx)
-	}
-}
-
-func (b *Broker) clientObserver() messaging.ClientObserver {
-	if b.eventExchange == nil {
-		return nil
-	}
-	return b.eventExchange
+	ctx, cancel := context.WithTimeout(ctx, eventGrace)
+	defer cancel()
+	b.eventExchange.Flush(ctx)
 }
 
 // authenticateClient checks a login of any protocol but HTTP.
 func (b *Broker) authenticateClient(ctx context.Context, given login.Credentials) (*login.Identity, error) {
 	id, err := b.logins.Authenticate(ctx, given)
-	if b.eventExchange != nil {
-		b.eventExchange.OnLogin(given, id, err)
-	}
+	b.eventExchange.OnLogin(given, id, err)
 	return id, err
 }
 
 // ownAlarmChanged takes each new state of this broker's alarms.
 func (b *Broker) ownAlarmChanged(alarm apitypes.Alarm) {
 	b.cluster.Statuses.SetAlarm(alarm)
-	if b.eventExchange != nil {
-		b.eventExchange.OnAlarm(alarm)
-	}
+	b.eventExchange.OnAlarm(alarm)
 }

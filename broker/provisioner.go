@@ -27,7 +27,7 @@ type provisioner struct {
 	logger         *slog.Logger
 	topology       seed.Topology
 	logins         *login.Checker
-	eventExchange  *eventexchange.Exchange // nil while it is off
+	eventExchange  *eventexchange.Switch
 	newDefinitions func() *definitions.Store
 }
 
@@ -142,9 +142,6 @@ func (p *provisioner) warnOfLateSeed() {
 }
 
 func (p *provisioner) declareEventExchange(ctx context.Context) error {
-	if p.eventExchange == nil {
-		return nil
-	}
 	return retryOnTimeout(func() error { return p.eventExchange.Declare(ctx) })
 }
 

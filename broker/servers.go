@@ -39,7 +39,7 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 		Name: b.config.Name, Data: b.config.Data, AckQuorum: b.config.AckQuorum, Addresses: b.config.Cluster, Started: started,
 		Life: b.life, Listeners: set, Network: b.config.network(), Alarms: monitor, Store: store, MaxConnections: limits.Connections,
 		FrameMax: b.config.FrameMax, OnStopRequest: b.config.OnStopRequest, SetLogLevel: b.config.SetLogLevel,
-		DefaultDeliveryLimit: b.config.DefaultDeliveryLimit, EventExchange: b.config.EventExchange,
+		DefaultDeliveryLimit: b.config.DefaultDeliveryLimit,
 	})
 }
 
@@ -48,9 +48,8 @@ func (b *Broker) newManagement(set *listeners.Set, limits sockets.Shares, store 
 func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *operations.Source, registry *metrics.Registry) *httpserver.Server {
 	access := localaccess.New(b.config.Name, set.Addr(listeners.HTTP))
 	access.Node = b.config.RabbitMQNode
-	if err := access.Write(b.config.files(), b.config.Data); err != nil {
-		b.logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
-	}
+	b.access = access
+	b.config.writeAccess(access)
 	jobs := func() httpserver.Jobs { // source.Open sets these fields.
 		return httpserver.Jobs{
 			Links: source.Links, Migrations: source.Migrations, Backups: source.Backups, MQTTSessions: source.MQTT, Life: b.life,
@@ -64,13 +63,20 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
-		CORS: httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
+		CORS:        httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
+		OpenMetrics: metrics.RabbitMQHandler(source, BuildVersion),
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {
-		server.StartOpen(l, metrics.RabbitMQHandler(source, BuildVersion))
+		server.ServeMetrics(l)
 	}
 	return server
+}
+
+func (c Config) writeAccess(access *localaccess.Access) {
+	if err := access.Write(c.files(), c.Data); err != nil {
+		c.Logger.Warn("can't write the access file, so rabbitmqctl can't log in", "err", err)
+	}
 }
 
 // stopHTTP stops the HTTP server. It deletes the access file first, because the file contains the
@@ -93,7 +99,7 @@ func (b *Broker) components() operations.Components {
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, AwaitRoom: b.room.Await, CallContext: b.life.CallContext,
 			Clock: b.config.Clock, DiskAlarm: b.clusterAlarms.diskAlarm,
 		}),
-		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site,
+		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site, Events: b.eventExchange,
 	}
 }
 
@@ -125,7 +131,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 	})
 	b.server = all.Transport
 	b.startSteward(all.MQTT)
-	b.operations.Serve(b.messaging, all)
+	b.operations.Serve(b.messaging, all, newPluginSwitch(b, all).apply)
 }
 
 // startSteward starts the job that looks after the MQTT sessions without a connection.
@@ -181,7 +187,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
-		IsLate: b.metadata.IsLate, Clients: b.clientObserver(), Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
+		IsLate: b.metadata.IsLate, Clients: b.eventExchange, Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
 		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax), PausesMinority: b.config.PauseMinority,
 		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}

@@ -95,6 +95,11 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if err := b.serve(b.listeners, limits); err != nil {
 		return err
 	}
+	if c.hasMissedPlugins() {
+		if _, err := b.operations.ApplyPlugins(ctx); err != nil {
+			b.logger.Warn("the plugins that were changed during the start can't be applied", "err", err)
+		}
+	}
 	b.logger.Info("broker is ready", "name", c.Name, "data", c.Data, b.listeners.Attr(), "took", time.Since(started).Round(time.Millisecond))
 	return nil
 }

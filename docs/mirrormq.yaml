@@ -201,6 +201,9 @@ data: /var/lib/mirrormq
 #log-level: info
 #log-format: text
 
+# Once ready, print RabbitMQ's line "Server startup complete" on standard output, for tools that wait for it.
+#rabbitmq-startup-lines: false
+
 # ---- A cluster
 
 # All brokers with the addresses at which they reach one another: the same list for each.

@@ -106,6 +106,7 @@ func rabbitmqConfig() v1.Config {
 			"PATH=/opt/rabbitmq/sbin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 			"HOME=/var/lib/rabbitmq", "RABBITMQ_HOME=/opt/rabbitmq", "RABBITMQ_DATA_DIR=/var/lib/rabbitmq",
 			"MIRRORMQ_RABBITMQ_CONFIG=/etc/rabbitmq", "MIRRORMQ_DATA=/var/lib/rabbitmq/mirrormq",
+			"MIRRORMQ_RABBITMQ_STARTUP_LINES=true",
 		},
 		Volumes:      map[string]struct{}{"/var/lib/rabbitmq": {}},
 		ExposedPorts: map[string]struct{}{"5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {}, "15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "15678/tcp": {}, "5552/tcp": {}},
@@ -152,6 +153,8 @@ func (r *release) rabbitmqEntries(p program, vendor string, packages []systemPac
 	for _, name := range []string{"etc/rabbitmq/", "etc/rabbitmq/conf.d/", "var/lib/rabbitmq/", "var/log/rabbitmq/"} {
 		entries = append(entries, layerEntry{name, 0o1777, rabbitmqUser, nil})
 	}
+	// Dockerfiles put a plugin's file here before they enable the plugin. The broker doesn't read it.
+	entries = append(entries, layerEntry{"opt/rabbitmq/plugins/", 0o755, rabbitmqUser, nil}, link("plugins", "opt/rabbitmq/plugins"))
 	return withDirectories(append(entries,
 		link("usr/local/bin/rabbitmqadmin", "/usr/bin/mirrormq"), link("usr/local/bin/su-exec", "gosu"),
 		link("usr/bin/apt", "apt-get"), link("usr/bin/apk", "apt-get"), link("bin", "usr/bin"), link("var/run", "../run"),

@@ -195,8 +195,13 @@ func (s *Service) AwaitEnded(ctx context.Context) {
 // no effect on later connections.
 func (s *Service) Disconnect(reason string) {
 	for _, c := range s.connections.list() {
-		c.life.forceClosed(amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown))
+		c.Disconnect(reason)
 	}
+}
+
+// Disconnect is like Service.Disconnect, for one connection. Safe from any goroutine.
+func (c *Connection) Disconnect(reason string) {
+	c.life.forceClosed(amqp.ConnectionForced("%s", reason).OfKind(amqp.KindShutdown))
 }
 
 // CloseConnection closes the connections that have the given name, with the code 320

@@ -173,9 +173,7 @@ func (s *consumer) attach(ctx context.Context, started func(tag string)) error {
 		err = ctx.Err()
 	}
 	if err == nil {
-		if c.isObserved() {
-			c.consumers.announceConsumer(s)
-		}
+		c.consumers.announceConsumer(s)
 		if s.stream == nil { // For a stream, attachToStream does this after it has started the pump.
 			s.beginPulling()
 		}

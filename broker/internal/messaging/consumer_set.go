@@ -42,15 +42,16 @@ func (cs *consumerSet) addConsumer(s *consumer) {
 func (cs *consumerSet) announceConsumer(s *consumer) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
-	if s.channel.out.tags[s.tag] == s && !declare.IsReplyQueue(s.queue.Name) {
-		s.isAnnounced = true
+	// The mark is set without an observer too, because one that begins later must learn of the consumer's end.
+	s.isAnnounced = s.channel.out.tags[s.tag] == s && !declare.IsReplyQueue(s.queue.Name)
+	if s.isAnnounced && s.channel.conn.isObserved() {
 		s.channel.conn.service.config.Clients.OnConsumer(s.describe(), true)
 	}
 }
 
 // dropTag ends a consumer in the client's view. REQUIRES: the outbox's lock is held.
 func (cs *consumerSet) dropTag(ch *Channel, tag string) {
-	if s := ch.out.tags[tag]; s != nil && s.isAnnounced {
+	if s := ch.out.tags[tag]; s != nil && s.isAnnounced && ch.conn.isObserved() {
 		ch.conn.service.config.Clients.OnConsumer(s.describe(), false)
 	}
 	delete(ch.out.tags, tag)

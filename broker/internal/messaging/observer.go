@@ -12,13 +12,18 @@ import (
 // ClientObserver learns of the beginning and the end of the clients' connections, channels and consumers. Its
 // methods may run under a connection's lock, so they must not block or call this package.
 type ClientObserver interface {
+	// IsOn reports whether the other methods have any effect now. If not, the caller saves the descriptions.
+	IsOn() bool
 	OnConnection(c apitypes.Connection, begins bool)
 	OnChannel(ch apitypes.Channel, begins bool)
 	OnConsumer(c apitypes.Consumer, begins bool)
 }
 
 // isObserved is false for the broker's own connections.
-func (c *Connection) isObserved() bool { return c.service.config.Clients != nil && !c.inProcess }
+func (c *Connection) isObserved() bool {
+	observer := c.service.config.Clients
+	return observer != nil && !c.inProcess && observer.IsOn()
+}
 
 func (c *Connection) announce(begins bool) {
 	if c.isObserved() {

@@ -29,26 +29,48 @@ type installation struct {
 // A later source overrides an earlier one: rabbitmq.conf, conf.d, advanced.config, the arguments for
 // Erlang, rabbitmq-env.conf, the variables.
 func TranslateDirectory(dir string, given map[string]string) (Translation, error) {
-	if _, err := os.ReadDir(dir); err != nil {
-		return Translation{}, err
-	}
-	host, err := os.Hostname()
+	node, err := ReadDirectory(dir, given)
 	if err != nil {
 		return Translation{}, err
 	}
-	in := &installation{dir: dir, host: host}
+	return node.Translate()
+}
+
+// Node is the configuration of a RabbitMQ node, without its plugins.
+type Node struct {
+	installation installation
+	given        map[string]string
+}
+
+// ReadDirectory is the first half of TranslateDirectory. It reads all but enabled_plugins.
+func ReadDirectory(dir string, given map[string]string) (*Node, error) {
+	if _, err := os.ReadDir(dir); err != nil {
+		return nil, err
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		return nil, err
+	}
+	in := installation{dir: dir, host: host}
 	if err := in.readVariables(); err != nil {
-		return Translation{}, err
+		return nil, err
 	}
 	if err := in.readFiles(); err != nil {
-		return Translation{}, err
+		return nil, err
 	}
 	in.addArguments()
 	in.addVariables(given["data"])
+	return &Node{in, given}, nil
+}
+
+// Translate translates the configuration with the plugins that are enabled now. So, as in RabbitMQ, a plugin that is
+// enabled later gets the settings that the node has started with.
+func (n *Node) Translate() (_ Translation, err error) {
+	in := new(n.installation)
 	if in.plugins, err = in.readPlugins(); err != nil {
 		return Translation{}, err
 	}
-	t := &translator{Translation: Translation{Left: in.left}, installation: in, given: given}
+	t := &translator{Translation: Translation{Left: slices.Clone(in.left)}, installation: in, given: n.given}
 	translation := t.translate(in.settings)
 	return translation, errors.Join(t.errs...)
 }

@@ -72,8 +72,22 @@ func (in *installation) readPlugins() (plugins []Setting, _ error) {
 	return plugins, nil
 }
 
+// fullName returns the name of a listed plugin, whose prefix may be missing.
+func fullName(s Setting) string { return "rabbitmq_" + strings.TrimPrefix(s.Key, "rabbitmq_") }
+
+// enabling returns the entry of enabled_plugins that enables a plugin, directly or as a dependency.
+func (in *installation) enabling(plugin string) (_ Setting, enabled bool) {
+	for _, s := range in.plugins {
+		if slices.Contains(protocolconf.WithDependencies(fullName(s)), plugin) {
+			return s, true
+		}
+	}
+	return Setting{}, false
+}
+
 func (in *installation) enables(plugin string) bool {
-	return slices.ContainsFunc(in.plugins, func(s Setting) bool { return s.Key == plugin })
+	_, enabled := in.enabling(plugin)
+	return enabled
 }
 
 // addPlugins opens the ports of the enabled plugins, and no others.
@@ -81,21 +95,20 @@ func (t *translator) addPlugins() {
 	if t.installation == nil {
 		return
 	}
-	management, prometheus := false, false
 	for _, s := range t.installation.plugins {
-		name := strings.TrimPrefix(s.Key, "rabbitmq_")
-		management = management || strings.HasSuffix(name, "management") || name == "top" || name == "tracing" // These plugins depend on the management plugin.
-		prometheus = prometheus || name == "prometheus"
-		switch {
-		case name == "event_exchange":
+		name := fullName(s)
+		switch advice := protocolconf.InsteadOfPlugin(name); {
+		case name == protocolconf.EventPlugin:
 			t.set("event-exchange", "true", s, "")
-		case name == "trust_store":
+		case name == "rabbitmq_trust_store":
 			t.leaveRisky(s, true, "every certificate that the CA signed is accepted: disable the plugin, and use a CA that signs only these clients")
-		case !slices.Contains(BuiltInPlugins(), "rabbitmq_"+name):
+		case advice != "":
+			t.warn(s, "MirrorMQ does not have this plugin: "+advice)
+		case !slices.Contains(BuiltInPlugins(), name):
 			t.warn(s, "MirrorMQ does not have this plugin")
 		}
 	}
-	if !management {
+	if !t.installation.enables("rabbitmq_management") {
 		port := "15672"
 		if i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == "http" }); i >= 0 {
 			_, port, _ = net.SplitHostPort(t.Flags[i].Value)
@@ -105,7 +118,7 @@ func (t *translator) addPlugins() {
 		t.set("http", "127.0.0.1:"+port, Setting{}, "for rabbitmqctl on this machine; - for none")
 	}
 	switch {
-	case !prometheus:
+	case !t.installation.enables("rabbitmq_prometheus"):
 		t.closePort("prometheus", "rabbitmq_prometheus")
 		t.closePort("prometheus-tls", "rabbitmq_prometheus")
 		t.set("prometheus", "-", Setting{}, "rabbitmq_prometheus is not enabled")

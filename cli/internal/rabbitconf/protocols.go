@@ -214,14 +214,7 @@ func (t *translator) enabling(p protocolPlugin) (_ Setting, enabled bool) {
 	if t.installation == nil {
 		return Setting{}, false
 	}
-	for _, s := range t.installation.plugins {
-		for _, q := range protocolPlugins {
-			if strings.TrimSuffix(s.Key, "_management") == "rabbitmq_"+q.name && (q.name == p.name || q.over == p.name) {
-				return s, true
-			}
-		}
-	}
-	return Setting{}, false
+	return t.installation.enabling("rabbitmq_" + p.name)
 }
 
 func (t *translator) hasKeyBelow(prefix string) bool {

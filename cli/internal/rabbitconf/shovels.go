@@ -63,10 +63,7 @@ func (t *translator) runsShovels() bool {
 	if cmp.Or(t.values["shovel.operating_mode"], "standard") != "standard" {
 		return false
 	}
-	// The plugins for the shovels' management and metrics depend on rabbitmq_shovel.
-	return t.installation == nil || slices.ContainsFunc(t.installation.plugins, func(s Setting) bool {
-		return strings.HasPrefix(s.Key, "rabbitmq_shovel")
-	})
+	return t.installation == nil || t.installation.enables("rabbitmq_shovel")
 }
 
 // shovelKeys holds the keys of a dynamic shovel.

@@ -3,11 +3,14 @@ package rabbitmqctl
 import (
 	"context"
 	"errors"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
@@ -21,28 +24,11 @@ func opensPort(plugin string) bool {
 
 // dependenciesOf returns the built-in plugins that a plugin enables implicitly.
 func dependenciesOf(name string) []string {
-	switch {
-	case name == "rabbitmq_web_amqp": // AMQP itself is no plugin.
-	case opensPort(name) && strings.HasPrefix(name, "rabbitmq_web_"):
-		return []string{strings.Replace(name, "web_", "", 1)}
-	case name == "rabbitmq_management", name == "rabbitmq_prometheus":
-		return []string{"rabbitmq_management_agent", "rabbitmq_web_dispatch"}
-	case name == "rabbitmq_shovel_management", name == "rabbitmq_federation_management", name == "rabbitmq_stream_management":
-		return withDependencies([]string{strings.TrimSuffix(name, "_management"), "rabbitmq_management"})
-	case strings.HasSuffix(name, "_management"), name == "rabbitmq_top", name == "rabbitmq_tracing":
-		return append([]string{"rabbitmq_management"}, dependenciesOf("rabbitmq_management")...)
-	}
-	return nil
+	return without(withDependencies([]string{name}), []string{name})
 }
 
 // withDependencies returns the plugins and their dependencies, sorted.
-func withDependencies(names []string) []string {
-	all := slices.Clone(names)
-	for _, name := range names {
-		all = append(all, dependenciesOf(name)...)
-	}
-	return sortedSet(all)
-}
+func withDependencies(names []string) []string { return protocolconf.WithDependencies(names...) }
 
 func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 
@@ -129,7 +115,23 @@ func (p *pluginSet) save(names []string) error {
 	return nil
 }
 
-// needsRestart reports whether a plugin is turned on or off only when the broker starts.
-func needsRestart(plugin string) bool {
-	return opensPort(plugin) || plugin == "rabbitmq_event_exchange"
+// isSwitched reports whether a plugin works only while it is enabled.
+func isSwitched(plugin string) bool { return opensPort(plugin) || plugin == protocolconf.EventPlugin }
+
+// apply makes the running broker read the file again, and updates p.working. It returns the broker's warnings. If the
+// broker can't follow the file now, apply sets p.online to false, because the change then waits for a start.
+func (p *pluginSet) apply(ctx context.Context, x *ctl) (warnings []string, _ error) {
+	var change apitypes.PluginChange
+	err := x.api.Do(ctx, http.MethodPost, "broker/plugins", nil, &change)
+	switch {
+	case exit.IsNotFound(err), apitypes.KindOf(err) == apitypes.KindStarting: // Release 0.6.0 lacks the route.
+		p.online = false
+		return nil, nil
+	case exit.HasCode(err, exit.Refused), exit.HasCode(err, exit.Timeout) && ctx.Err() == nil:
+		return nil, fail(exitFailed, "%s has the change, but node %s could not apply it: %v", p.path, x.broker, err)
+	case err != nil:
+		return nil, err
+	}
+	p.working = change.Running
+	return change.Warnings, nil
 }

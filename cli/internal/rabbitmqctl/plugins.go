@@ -9,14 +9,15 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/pattern"
 )
 
 var pluginCommands = []command{
 	{"list", "[<pattern>] [--verbose|-v] [--minimal|-m] [--enabled|-E] [--implicitly-enabled|-e]", "lists the built-in plugins", 0, 1, 0, unconnected, listPlugins},
 	{"is_enabled", "<plugin> [...] [--offline] [--online]", "checks that plugins are enabled", 1, -1, 0, unconnected, checkPlugins},
-	{"enable", "<plugin> [...] | [--all] [--offline] [--online]", "adds plugins to enabled_plugins", 0, -1, 0, unconnected, enablePlugins},
-	{"disable", "<plugin> [...] | [--all] [--offline] [--online]", "removes plugins from enabled_plugins", 0, -1, 0, unconnected, disablePlugins},
+	{"enable", "<plugin> [...] | [--all] [--offline] [--online]", "adds plugins to enabled_plugins, and starts them", 0, -1, 0, unconnected, enablePlugins},
+	{"disable", "<plugin> [...] | [--all] [--offline] [--online]", "removes plugins from enabled_plugins, and stops them", 0, -1, 0, unconnected, disablePlugins},
 	{"set", "[<plugin> ...] [--offline] [--online]", "replaces the plugins in enabled_plugins", 0, -1, 0, unconnected, setPlugins},
 	{"version", "", "shows the version of RabbitMQ that this program behaves as", 0, 0, 0, unconnected, printVersion},
 }
@@ -143,7 +144,14 @@ func (x *ctl) checkAdded(p *pluginSet, names, kept []string) error {
 	if unknown := slices.DeleteFunc(slices.Clone(names), pluginName().MatchString); len(unknown) > 0 {
 		return fail(exitFailed, "The following plugins were not found: %s", strings.Join(unknown, ", "))
 	}
-	lacking := strings.Join(without(names, builtInPlugins), ", ")
+	var described []string
+	for _, name := range without(names, builtInPlugins) {
+		if advice := protocolconf.InsteadOfPlugin(name); advice != "" {
+			name += " (" + advice + ")"
+		}
+		described = append(described, name)
+	}
+	lacking := strings.Join(described, ", ")
 	switch {
 	case lacking == "":
 	case p.online && len(without(names, slices.Concat(builtInPlugins, kept))) > 0, p.path == "":
@@ -168,7 +176,7 @@ func enablePlugins(ctx context.Context, x *ctl, args []string) error {
 	if err := x.checkAdded(p, args, nil); err != nil {
 		return err
 	}
-	return x.changePlugins(p, slices.Concat(p.enabled, without(args, withDependencies(p.enabled))), "enabled")
+	return x.changePlugins(ctx, p, slices.Concat(p.enabled, without(args, withDependencies(p.enabled))), "enabled")
 }
 
 func disablePlugins(ctx context.Context, x *ctl, args []string) error {
@@ -179,7 +187,7 @@ func disablePlugins(ctx context.Context, x *ctl, args []string) error {
 	if err != nil {
 		return err
 	}
-	return x.changePlugins(p, slices.DeleteFunc(slices.Clone(p.enabled), func(name string) bool {
+	return x.changePlugins(ctx, p, slices.DeleteFunc(slices.Clone(p.enabled), func(name string) bool {
 		return x.has("all") || slices.ContainsFunc(withDependencies([]string{name}), func(needed string) bool { return slices.Contains(args, needed) })
 	}), "disabled")
 }
@@ -193,23 +201,47 @@ func setPlugins(ctx context.Context, x *ctl, args []string) error {
 	if err := x.checkAdded(p, args, p.enabled); err != nil {
 		return err
 	}
-	if err := x.changePlugins(p, args, ""); err != nil {
+	return x.changePlugins(ctx, p, args, "")
+}
+
+// applyPlugins makes a running broker follow the file, and warns of the plugins that are not as the file says. It asks the
+// broker even if the file is unchanged, so that a command can be repeated after a failure.
+func (x *ctl) applyPlugins(ctx context.Context, p *pluginSet, enabled, stopped []string) error {
+	if !p.online || p.path == "" {
+		return nil
+	}
+	warnings, err := p.apply(ctx, x)
+	if err != nil || !p.online {
 		return err
 	}
-	if closed := without(onlyBuiltIn(withDependencies(args)), p.working); len(closed) > 0 {
-		fmt.Fprintf(x.err, "Warning: %s not listening: restart the broker to open the ports\n", subjectOf("plugin", closed))
+	closed := without(onlyBuiltIn(enabled), p.working)
+	if len(closed) > 0 {
+		fmt.Fprintf(x.err, "Warning: %s enabled, but not running\n", subjectOf("plugin", closed))
+		for _, warning := range warnings {
+			fmt.Fprintf(x.err, "  %s\n", warning)
+		}
+	}
+	// Without rabbitmq_management, HTTP stays on loopback for these tools.
+	lasting := slices.DeleteFunc(slices.Clone(stopped), func(name string) bool {
+		return !isSwitched(name) || name == "rabbitmq_management" || !slices.Contains(p.working, name)
+	})
+	if len(lasting) > 0 {
+		fmt.Fprintf(x.err, "Warning: %s still running, because of a flag of mirrormq serve\n", subjectOf("plugin", lasting))
 	}
 	return nil
 }
 
-// changePlugins saves the explicitly enabled plugins, and reports the change. The last argument is
+// changePlugins saves the explicitly enabled plugins, applies them, and reports the change. The last argument is
 // "enabled" or "disabled" if the report names the changed plugins.
-func (x *ctl) changePlugins(p *pluginSet, names []string, done string) error {
+func (x *ctl) changePlugins(ctx context.Context, p *pluginSet, names []string, done string) error {
 	before, after := withDependencies(p.enabled), withDependencies(names)
 	if err := p.save(sortedSet(names)); err != nil {
 		return err
 	}
 	started, stopped := without(after, before), without(before, after)
+	if err := x.applyPlugins(ctx, p, after, stopped); err != nil {
+		return err
+	}
 	changed := slices.Concat(started, stopped)
 	lines := []string{"All plugins have been disabled."}
 	if len(after) > 0 {
@@ -222,10 +254,12 @@ func (x *ctl) changePlugins(p *pluginSet, names []string, done string) error {
 	switch {
 	case done != "" && len(changed) == 0:
 		lines = append(lines, "Plugin configuration unchanged.")
-	case !p.online || slices.ContainsFunc(changed, needsRestart):
+	case !p.online:
 		lines = append(lines, fmt.Sprintf("set %d plugins.", len(after)), "Offline change; changes will take effect at broker restart.")
 	case len(started) > 0:
-		lines = append(lines, fmt.Sprintf("started %d plugins.", len(started)))
+		lines = append(lines, fmt.Sprintf("started %d plugins.", len(started)-len(without(started, p.working))))
+	case slices.ContainsFunc(stopped, isSwitched):
+		lines = append(lines, fmt.Sprintf("stopped %d plugins.", len(stopped)))
 	case len(onlyBuiltIn(stopped)) > 0:
 		lines = append(lines, "These plugins are built in, and keep working.")
 	default:

@@ -65,17 +65,18 @@ func TestARunningBrokerGetsNoPluginThatItLacks(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
-	run(t, "rabbitmq-plugins enable rabbitmq_sharding").Want(t, exitUnavailable, "does not have rabbitmq_sharding")
+	run(t, "rabbitmq-plugins enable rabbitmq_sharding").Want(t, exitUnavailable, "does not have rabbitmq_sharding", "x-modulus-hash")
+	run(t, "rabbitmq-plugins enable rabbitmq_amqp1_0").Want(t, exit.OK)
+	run(t, "rabbitmq-plugins disable rabbitmq_amqp1_0").Want(t, exit.OK)
 	run(t, "rabbitmq-plugins enable --offline rabbitmq_sharding").Want(t, exit.OK)
 	if r := run(t, "rabbitmq-plugins disable rabbitmq_sharding"); !strings.Contains(r.Stdout, "nothing to do") {
 		t.Errorf("disable printed %+v, want nothing to do for a plugin that never ran", r)
 	}
-	if r := run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus"); !strings.Contains(r.Stdout, "at broker restart") {
-		t.Errorf("enable printed %+v, want it to ask for a restart", r)
-	}
+	run(t, "rabbitmq-plugins enable rabbitmq_management rabbitmq_prometheus").
+		Want(t, exit.OK, "plugin rabbitmq_prometheus is enabled, but not running", "reads no enabled_plugins")
 	run(t, "rabbitmq-plugins -q list -E -m").WantOut(t, "rabbitmq_management\nrabbitmq_prometheus\n")
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_management").Want(t, exit.OK)
-	run(t, "rabbitmq-plugins is_enabled rabbitmq_prometheus").Want(t, exitUnavailable) // Its port is not open yet.
+	run(t, "rabbitmq-plugins is_enabled rabbitmq_prometheus").Want(t, exitUnavailable)
 	run(t, "rabbitmq-plugins enable rabbitmq_shovel_management rabbitmq_federation").Want(t, exit.OK)
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_shovel rabbitmq_federation").Want(t, exit.OK)
 }
@@ -85,15 +86,16 @@ func TestTheToolsSeeTheListenersOfSTOMP(t *testing.T) {
 	defer s.End(t)
 	t.Setenv("MIRRORMQ_API", s.HTTP)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
-	testsupport.ExpectText(t, "the change", run(t, "rabbitmq-plugins enable rabbitmq_web_stomp").Stdout, "at broker restart")
+	testsupport.ExpectText(t, "the change", run(t, "rabbitmq-plugins enable rabbitmq_web_stomp").Stdout, "started 2 plugins")
 	run(t, "rabbitmq-plugins -q list -e -m").WantOut(t, "rabbitmq_stomp\nrabbitmq_web_stomp\n")
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_stomp rabbitmq_web_stomp").Want(t, exit.OK)
 	testsupport.ExpectText(t, "the listeners", run(t, "rabbitmq-diagnostics listeners").Stdout, "protocol: http/web-stomp, purpose: STOMP over WebSockets")
 	run(t, "rabbitmq-diagnostics check_protocol_listener Web-STOMP").Want(t, exit.OK)
 	run(t, "rabbitmq-diagnostics check_protocol_listener stomp").Want(t, exitUnavailable)
+	run(t, "rabbitmq-plugins disable rabbitmq_web_stomp").Want(t, exit.OK, "still running, because of a flag")
 }
 
-func TestSetKeepsTheListedPluginsAndNamesThoseThatNeedARestart(t *testing.T) {
+func TestSetKeepsTheListedPluginsAndNamesThoseThatDoNotRun(t *testing.T) {
 	_, url := clitest.StartBroker(t)
 	t.Setenv("MIRRORMQ_API", url)
 	t.Setenv("RABBITMQ_ENABLED_PLUGINS_FILE", filepath.Join(t.TempDir(), "enabled_plugins"))
@@ -104,7 +106,7 @@ func TestSetKeepsTheListedPluginsAndNamesThoseThatNeedARestart(t *testing.T) {
 	}
 	run(t, "rabbitmq-plugins is_enabled rabbitmq_shovel").Want(t, exit.OK)
 	for range 2 { // The second call finds the plugin in the file.
-		run(t, set+"rabbitmq_mqtt").Want(t, exit.OK, "plugin rabbitmq_mqtt is not listening: restart the broker")
+		run(t, set+"rabbitmq_mqtt").Want(t, exit.OK, "plugin rabbitmq_mqtt is enabled, but not running")
 	}
 	run(t, set+"rabbitmq_sharding").Want(t, exitUnavailable, "rabbitmq_sharding")
 }

@@ -29,6 +29,7 @@ type configFile struct {
 	lines   map[string]int // for each flag that the file sets, the line number
 	origins origins
 	left    []rabbitconf.Left // the settings of --rabbitmq-config that have no effect
+	plugins *plugins          // nil without --rabbitmq-config
 }
 
 // readConfig sets flags from the YAML file at path. The command line and environment variables take

@@ -2,6 +2,7 @@ package serve
 
 import (
 	"cmp"
+	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -85,6 +86,7 @@ func serveFlags() []cli.Flag {
 		&cli.IntFlag{Name: "max-connections", EnvVars: envName("max-connections"), Usage: "allow up to `N` open connections of clients", DefaultText: "as many as the open-file limit and the memory allow"},
 		text("log-level", "info", "`LEVEL`: debug, info, warn or error"),
 		text("log-format", "text", "`FORMAT`: text or json"),
+		&cli.BoolFlag{Name: startupLinesFlag, EnvVars: envName(startupLinesFlag), Usage: "once ready, print RabbitMQ's line \"Server startup complete\" on standard output, for tools that wait for it"},
 		text("pprof", "", "`ADDRESS` for Go's profiler, which has no password; none if not given"),
 		duration("stop-timeout", 30*time.Second, "`TIME` that a clean stop may take; a supervisor should wait a little longer"),
 		text("cluster", "", "form a cluster of the brokers in `LIST`, such as b1=host1:6222,b2=host2:6222,b3=host3:6222; give each broker the same list"),
@@ -226,7 +228,7 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 		return broker.Config{}, file, err
 	}
 	if err == nil {
-		file.left, err = readRabbitMQ(c, file.origins)
+		err = file.readRabbitMQ(c)
 	}
 	config, flagsError := flagsConfig(c)
 	config.RabbitMQNode = rabbitMQNode(c)
@@ -445,9 +447,14 @@ func newLogger(c *cli.Context) (*slog.Logger, error) {
 	if err := oneOf("log-format", cmdline.Keyword(c, "log-format"), "text", "json"); err != nil {
 		return nil, err
 	}
+	return slog.New(adjustable{logHandler(c, c.App.ErrWriter, level), level}), nil
+}
+
+// logHandler returns a handler that writes in the format of --log-format.
+func logHandler(c *cli.Context, w io.Writer, level slog.Leveler) slog.Handler {
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact.Attr}
 	if cmdline.Keyword(c, "log-format") == "json" {
-		return slog.New(adjustable{slog.NewJSONHandler(ui.Escaping(c.App.ErrWriter), options), level}), nil
+		return slog.NewJSONHandler(ui.Escaping(w), options)
 	}
-	return slog.New(adjustable{slog.NewTextHandler(c.App.ErrWriter, options), level}), nil
+	return slog.NewTextHandler(w, options)
 }

@@ -34,7 +34,7 @@ var Help = help.Layout{
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",
 		}},
 		{Title: "Durability", Flags: []string{"ack-quorum", "fsync", "fsync-interval", "commit-delay", "publish-timeout"}},
-		{Title: "Logging and the process", Flags: []string{"log-level", "log-format", "stop-timeout", "pprof"}},
+		{Title: "Logging and the process", Flags: []string{"log-level", "log-format", startupLinesFlag, "stop-timeout", "pprof"}},
 	},
 	Details: `--admin-user creates the first user if you can't run commands on this machine. The
 broker then deletes guest, unless guest's password was changed. The flag is ignored

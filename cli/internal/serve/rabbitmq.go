@@ -14,12 +14,12 @@ import (
 )
 
 // readRabbitMQ reads the configuration that --rabbitmq-config names, and uses it to set the flags that
-// are still unset. It returns the settings that have no effect, or an error if any of those settings
+// are still unset. It records the settings that have no effect, and returns an error if any of those
 // is about security.
-func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
+func (f *configFile) readRabbitMQ(c *cli.Context) error {
 	dir := c.String("rabbitmq-config")
 	if dir == "" {
-		return nil, nil
+		return nil
 	}
 	given := map[string]string{}
 	for _, name := range configKeys(c) {
@@ -27,28 +27,46 @@ func readRabbitMQ(c *cli.Context, from origins) ([]rabbitconf.Left, error) {
 			given[name] = fmt.Sprint(c.Value(name))
 		}
 	}
-	translation, err := translateDirectory(dir, given)
+	node, err := rabbitconf.ReadDirectory(dir, given)
 	if err != nil {
-		return nil, err
+		return unreadableRabbitMQ(err)
 	}
-	var risky, errs []error
+	translation, err := translateSafely(node)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for _, flag := range translation.Flags {
+		if err := c.Set(flag.Name, flag.Value); err != nil {
+			errs = append(errs, exit.Usagef("%s: %w", flag.From.Label(), cmdline.ValueError(c.Command, flag.Name, err)))
+		} else if flag.From.Place() != "" {
+			f.origins.add(flag.Name, flag.Value, flag.From.Label())
+		}
+	}
+	f.left = translation.Left
+	f.plugins = &plugins{node: node, given: given, leftAtStart: translation.Left}
+	return exit.Join(errs...)
+}
+
+// translateSafely returns an error if the broker would be less secure than RabbitMQ.
+func translateSafely(node *rabbitconf.Node) (rabbitconf.Translation, error) {
+	translation, err := node.Translate()
+	if err != nil {
+		return translation, unreadableRabbitMQ(err)
+	}
+	var risky []error
 	for _, l := range translation.Left {
 		if l.Loss == rabbitconf.Risky {
 			risky = append(risky, errors.New(lossText(l)))
 		}
 	}
 	if len(risky) > 0 {
-		return nil, exit.Errorf(exit.Usage, "correct these settings; if you remove them, the broker is less secure than RabbitMQ", "%w", errors.Join(risky...))
+		return translation, exit.Errorf(exit.Usage, "correct these settings; if you remove them, the broker is less secure than RabbitMQ", "%w", errors.Join(risky...))
 	}
-	for _, f := range translation.Flags {
-		if err := c.Set(f.Name, f.Value); err != nil {
-			errs = append(errs, exit.Usagef("%s: %w", f.From.Label(), cmdline.ValueError(c.Command, f.Name, err)))
-		} else if f.From.Place() != "" {
-			from.add(f.Name, f.Value, f.From.Label())
-		}
-	}
-	return translation.Left, exit.Join(errs...)
+	return translation, nil
 }
+
+func unreadableRabbitMQ(err error) error { return exit.Usagef("RabbitMQ's configuration: %w", err) }
 
 // rabbitMQNode returns the node's name in RabbitMQ's configuration, or "". RabbitMQ's tools read the same name,
 // and must find the broker even if --name has overridden it.
@@ -64,7 +82,7 @@ func rabbitMQNode(c *cli.Context) string {
 func translateDirectory(dir string, given map[string]string) (rabbitconf.Translation, error) {
 	translation, err := rabbitconf.TranslateDirectory(dir, given)
 	if err != nil {
-		return translation, exit.Usagef("RabbitMQ's configuration: %w", err)
+		return translation, unreadableRabbitMQ(err)
 	}
 	return translation, nil
 }

@@ -43,7 +43,7 @@ var reloadable = []string{"log-level", "cluster-secret", "cluster-secret-file"}
 // reload reads the configuration again, as a restart would. It applies the certificates, the
 // cluster's secret and the log level to the running broker, and logs any other changed flags. If
 // the configuration is invalid, reload only reads the certificates again from their current paths.
-func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
+func reload(c *cli.Context, b *broker.Broker, running broker.Config, plugins *plugins) {
 	logger := running.Logger
 	again, config, err := readAgain(c)
 	if err != nil {
@@ -58,7 +58,8 @@ func reload(c *cli.Context, b *broker.Broker, running broker.Config) {
 	if err := b.Reload(config); err != nil {
 		logger.Error("SIGHUP: a certificate or secret can't be reloaded; keeping the current one", "err", err)
 	}
-	if waiting := changedFlags(c, again); len(waiting) > 0 {
+	isApplied := func(flag string) bool { return plugins.hasApplied(flag, fmt.Sprint(again.Value(flag))) }
+	if waiting := slices.DeleteFunc(changedFlags(c, again), isApplied); len(waiting) > 0 {
 		logger.Warn("SIGHUP: these changed flags take effect at the next start", "flags", waiting)
 	}
 	logger.Info("SIGHUP: certificates, secrets and the log level are up to date", "log level", logger.Handler().(adjustable).level.Level())

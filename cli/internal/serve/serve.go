@@ -75,7 +75,7 @@ func serve(c *cli.Context) error {
 	defer systemd.release()
 	systemd.tell(statusStarting)
 	for {
-		err := serveOnce(c, config, received, systemd)
+		err := serveOnce(c, config, file.plugins, received, systemd)
 		if staysUp(config, err) {
 			return stayRemoved(c.Context, config, systemd)
 		}
@@ -88,15 +88,17 @@ func serve(c *cli.Context) error {
 			config.Logger.Warn("starting again as a new member of the cluster")
 		}
 		systemd.watched(newcomer{})
+		config = file.plugins.forRestart(config)
 	}
 }
 
 // serveOnce runs a broker until a signal arrives or the broker fails.
-func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, systemd *supervisor) error {
+func serveOnce(c *cli.Context, config broker.Config, plugins *plugins, hangups <-chan os.Signal, systemd *supervisor) error {
 	config.OnCutOff = func(b *broker.Broker) { systemd.ready(c.Context, b) }
 	wanted, stop := context.WithCancel(c.Context)
 	defer stop()
 	config.OnStopRequest, config.SetLogLevel = stop, config.Logger.Handler().(adjustable).level.Set
+	config.ReadPlugins = plugins.reader(config)
 	b, err := broker.Start(wanted, config)
 	switch {
 	case errors.Is(err, broker.ErrNewcomer):
@@ -116,6 +118,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 	if ui.IsTerminal(c.App.ErrWriter) {
 		ui.Say(c, "ready; try in another terminal: mirrormq publish --declare hello 'first message'")
 	}
+	printStartupLines(c, b)
 	systemd.ready(c.Context, b)
 
 	var failed error
@@ -123,7 +126,7 @@ func serveOnce(c *cli.Context, config broker.Config, hangups <-chan os.Signal, s
 		select {
 		case <-hangups:
 			systemd.reloading()
-			reload(c, b, config)
+			reload(c, b, config, plugins)
 			systemd.ready(c.Context, b)
 		case <-wanted.Done():
 			running = false

@@ -38,7 +38,12 @@ type Access struct {
 // New returns an Access with a new token and key. http is the address of the HTTP
 // listener, or nil.
 func New(broker string, http net.Addr) *Access {
-	a := &Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}
+	return Access{Broker: broker, PID: os.Getpid(), Token: rand.Text(), Key: rand.Text()}.At(http)
+}
+
+// At returns a copy of a for another HTTP listener, which may be nil.
+func (a Access) At(http net.Addr) *Access {
+	a.API = ""
 	if tcp, is := http.(*net.TCPAddr); is {
 		at := *tcp
 		if at.IP.IsUnspecified() {
@@ -46,7 +51,7 @@ func New(broker string, http net.Addr) *Access {
 		}
 		a.API = "http://" + at.String()
 	}
-	return a
+	return &a
 }
 
 // Write stores the Access in a data directory, replacing any older file.

@@ -11,6 +11,14 @@ type Settings struct {
 	Clients       Clients     `json:"clients,omitempty"`
 }
 
+// PluginChange is the answer of a broker that has applied its enabled plugins. It is a MirrorMQ extension.
+type PluginChange struct {
+	// Running names the built-in plugins that work now.
+	Running []string `json:"running"`
+	// Warnings may say why an enabled plugin doesn't.
+	Warnings []string `json:"warnings,omitempty"`
+}
+
 // Size is the sum of a number of bytes and a multiple of the broker's memory.
 type Size struct {
 	Bytes    int64   `json:"bytes,omitempty"`

@@ -17,3 +17,25 @@ func TestPluginsFollowTheListeners(t *testing.T) {
 		}
 	}
 }
+
+func TestAPluginEnablesItsDependencies(t *testing.T) {
+	for plugin, want := range map[string]string{
+		"rabbitmq_web_amqp":           "web_amqp",
+		"rabbitmq_web_stomp_examples": "stomp web_stomp web_stomp_examples",
+		"rabbitmq_shovel_prometheus":  "management_agent prometheus shovel shovel_prometheus web_dispatch",
+		"rabbitmq_other_management":   "management management_agent other_management web_dispatch",
+		"web_mqtt":                    "web_mqtt",
+	} {
+		if got := strings.ReplaceAll(strings.Join(WithDependencies(plugin), " "), pluginPrefix, ""); got != want {
+			t.Errorf("%s enables %q, want %q", plugin, got, want)
+		}
+	}
+}
+
+func TestNoPluginIsBothBuiltInAndMissing(t *testing.T) {
+	for _, name := range Plugins(Listeners, true) {
+		if advice := InsteadOfPlugin(name); advice != "" {
+			t.Errorf("%s is built in, but has the advice %q", name, advice)
+		}
+	}
+}

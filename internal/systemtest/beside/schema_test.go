@@ -2,8 +2,10 @@ package beside
 
 import (
 	"regexp"
+	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/rabbitkeys"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 )
@@ -29,5 +31,20 @@ func TestTheTableOfKeysHasRabbitMQsSchema(t *testing.T) {
 	}
 	for name := range unlisted {
 		t.Errorf("the table lacks %s: give it a verdict in package rabbitkeys", name)
+	}
+}
+
+func TestEachPluginOfRabbitMQIsBuiltInOrHasASubstitute(t *testing.T) {
+	if !*onRabbitMQ {
+		t.Skip("make suite NAME=rabbitmq runs it")
+	}
+	shipped, builtIn := peer.Plugins(t, rabbitkeys.SchemaRelease), protocolconf.Plugins(protocolconf.Listeners, true)
+	if len(shipped) < 40 {
+		t.Fatalf("found only the plugins %q, want at least 40", shipped)
+	}
+	for _, name := range shipped {
+		if !slices.Contains(builtIn, name) && protocolconf.InsteadOfPlugin(name) == "" {
+			t.Errorf("package protocolconf lacks the plugin %s", name)
+		}
 	}
 }

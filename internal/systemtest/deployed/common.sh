@@ -31,6 +31,29 @@ prepare() {
     SOURCE_DATE_EPOCH=1700000000 "$GO" -C packaging run . -out "$work/dist" -kinds "$1" -platforms linux/amd64 -binary "$MIRRORMQ" >/dev/null
 }
 
+# prepare_docker: builds the image that replaces RabbitMQ's, and points Docker's clients at the daemon of start_docker.
+prepare_docker() {
+    prepare image-rabbitmq
+    command -v dockerd >/dev/null || .ci/debian docker.io
+    .ci/debian skopeo
+    unset "${!DOCKER_@}" "${!COMPOSE_@}" "${!TESTCONTAINERS_@}"
+    export DOCKER_HOST=unix://$work/docker.sock DOCKER_CONFIG=$work/client
+}
+
+# start_docker: runs inside the namespaces, and sets $daemon.
+start_docker() {
+    # The namespaces have Kubernetes' search domains, but no server that answers for them.
+    echo '{"dns-search": ["."], "dns-opts": ["ndots:0"]}' >"$work/daemon.json"
+    dockerd --config-file "$work/daemon.json" --data-root "$work/docker" --host "$DOCKER_HOST" >>"$work/docker.log" 2>&1 &
+    # shellcheck disable=SC2034 # The callers read it.
+    daemon=$!
+    eventually docker version
+}
+
+load_image() {
+    skopeo copy --quiet --dest-daemon-host "$DOCKER_HOST" "oci-archive:$(echo "$work"/dist/*.tar)" docker-daemon:localhost/mirrormq:dev-rabbitmq
+}
+
 # make_debian ROOT: keeps a copy for later runs, because debootstrap takes a minute.
 make_debian() {
     local root=$1 kept=${XDG_CACHE_HOME:-$HOME/.cache}/mirrormq-kube/bookworm.tar

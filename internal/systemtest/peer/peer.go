@@ -25,15 +25,35 @@ func RabbitMQ(t testing.TB) launch.RabbitMQ {
 	return program
 }
 
-// Schemas returns the texts of the files that define the keys of rabbitmq.conf, in RabbitMQ and its plugins. The
-// test is [testsupport.Impossible] unless $RABBIT_PREFIX has the given release.
-func Schemas(t testing.TB, release string) (texts []string) {
+// pluginsOf returns the directory of RabbitMQ's plugins. The test is [testsupport.Impossible] unless $RABBIT_PREFIX
+// has the given release.
+func pluginsOf(t testing.TB, release string) string {
 	t.Helper()
 	plugins := filepath.Join(os.Getenv("RABBIT_PREFIX"), "lib/rabbitmq/plugins")
 	if _, err := os.Stat(filepath.Join(plugins, "rabbit-"+release)); err != nil {
 		testsupport.Impossible(t, "RABBIT_PREFIX names no RabbitMQ "+release)
 	}
-	paths, err := filepath.Glob(filepath.Join(plugins, "*/priv/schema/*.schema"))
+	return plugins
+}
+
+// Plugins returns the names of the plugins that a release ships. Like Schemas, it needs that release.
+func Plugins(t testing.TB, release string) (names []string) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(pluginsOf(t, release), "rabbitmq_*-"+release))
+	testsupport.Must(t, err)
+	for _, path := range paths {
+		if name := strings.TrimSuffix(filepath.Base(path), "-"+release); name != "rabbitmq_prelaunch" { // It belongs to the core.
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// Schemas returns the texts of the files that define the keys of rabbitmq.conf, in RabbitMQ and its plugins. The
+// test is [testsupport.Impossible] unless $RABBIT_PREFIX has the given release.
+func Schemas(t testing.TB, release string) (texts []string) {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(pluginsOf(t, release), "*/priv/schema/*.schema"))
 	testsupport.Must(t, err)
 	for _, path := range paths {
 		text, err := os.ReadFile(path)

@@ -34,6 +34,9 @@ type Control interface {
 	// returns at once. Both methods return ErrRefused if the broker can't carry out the request.
 	Adjust(context.Context, apitypes.Settings) error
 	Stop() error
+	// ApplyPlugins reads the enabled plugins again, and opens and closes their ports. It returns ErrRefused if a port
+	// can't be opened.
+	ApplyPlugins(context.Context) (apitypes.PluginChange, error)
 	// PurgeQueue and DeleteQueue check no permissions. They serve the local operator, who has no user
 	// account with which to log in over AMQP. DeleteQueue returns ErrInvalid if ifUnused or ifEmpty is
 	// set and that condition does not hold.
@@ -46,6 +49,7 @@ func (s *controlHandlers) controlRoutes() []route {
 	return []route{
 		{"broker/settings", administrating, map[string]handler{http.MethodPut: s.putSettings}},
 		{"broker/clients", monitoring, onGet(s.clients)},
+		{"broker/plugins", administrating, onPost(s.applyPlugins)},
 		{"broker/stop", administrating, onPost(s.stopBroker)},
 		{"broker/stop-check", administrating, onPost(s.checkStop)},
 		{"broker/stopping", monitoring, onGet(s.tellStopping)},
@@ -82,6 +86,18 @@ func settingsProblem(to *apitypes.Settings) string {
 		return ""
 	}
 	return "clients: want served, suspended or stopped"
+}
+
+func (s *controlHandlers) applyPlugins(w http.ResponseWriter, r *http.Request, _ []string) {
+	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
+	defer cancel()
+	change, err := s.control.ApplyPlugins(ctx)
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	s.logChange(r, "plugins applied over http", "name", s.self())
+	writeJSON(w, change)
 }
 
 func (s *controlHandlers) stopBroker(w http.ResponseWriter, r *http.Request, _ []string) {

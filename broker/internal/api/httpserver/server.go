@@ -33,6 +33,8 @@ type Config struct {
 	// Metrics is required. The caller creates it, because other components start counting before the
 	// Server exists.
 	Metrics *metrics.Registry
+	// OpenMetrics serves the listeners of ServeMetrics.
+	OpenMetrics http.Handler
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
@@ -82,7 +84,7 @@ type Server struct {
 	peers    *peers
 	sessions *websession.Sessions
 	http     *http.Server
-	open     []*http.Server // servers that require no login
+	open     *http.Server // serves Config.OpenMetrics, without a login
 	sockets  sockets
 	asked    *router // serves requests from other brokers
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
@@ -108,6 +110,7 @@ func New(c Config) *Server {
 	})
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
+	s.open = s.newHTTP(s.limiters.reads.limitHTTP(c.OpenMetrics))
 	s.http.RegisterOnShutdown(s.backupAPI.streams.stop)
 	return s
 }
@@ -183,22 +186,25 @@ func isBrowser(r *http.Request) bool { return strings.Contains(r.Header.Get("Acc
 // ownership of the listeners. Start returns at once.
 func (s *Server) Start(listeners ...net.Listener) {
 	for _, l := range listeners {
-		s.serve(s.http, l)
+		s.Serve(l)
 	}
 	s.sampler.Start()
 }
 
-// StartOpen serves handler on l without authentication, until Close. It returns at once. REQUIRES:
-// Close has not been called.
-func (s *Server) StartOpen(l net.Listener, handler http.Handler) {
-	server := s.newHTTP(s.limiters.reads.limitHTTP(handler))
-	s.open = append(s.open, server)
-	s.serve(server, l)
-}
+// Serve serves one more listener, until Close or until the listener is closed. It returns at once. REQUIRES: Close has
+// not been called.
+func (s *Server) Serve(l net.Listener) { s.serve(s.http, l) }
+
+// ServeMetrics is like Serve, but serves Config.OpenMetrics without authentication.
+func (s *Server) ServeMetrics(l net.Listener) { s.serve(s.open, l) }
 
 func (s *Server) serve(server *http.Server, l net.Listener) {
 	s.done.Go(func() {
-		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		switch err := server.Serve(l); {
+		case errors.Is(err, net.ErrClosed): // Its plugin was disabled. Close the idle connections, which would keep the port usable.
+			server.SetKeepAlivesEnabled(false)
+			server.SetKeepAlivesEnabled(true)
+		case !errors.Is(err, http.ErrServerClosed):
 			s.logger.Error("http server stopped", "error", err)
 		}
 	})
@@ -208,7 +214,7 @@ func (s *Server) serve(server *http.Server, l net.Listener) {
 // remaining requests. It also waits for the Server's goroutines. Close is idempotent.
 func (s *Server) Close(ctx context.Context) error {
 	var err error
-	for _, server := range append(s.open, s.http) {
+	for _, server := range []*http.Server{s.open, s.http} {
 		failed := server.Shutdown(ctx)
 		if failed != nil {
 			_ = server.Close() // Close the connections that Shutdown gave up on.

@@ -75,6 +75,31 @@ func (s *Source) setClients(state apitypes.Clients) error {
 	return nil
 }
 
+// PluginSwitch makes the listeners and the event exchange follow the enabled plugins. It doesn't wait for other brokers,
+// but leaves that to finish, which may be nil. Calls must not overlap with each other, or with a suspension of the listeners.
+type PluginSwitch func() (warnings []string, finish func(context.Context) error, err error)
+
+func (s *Source) ApplyPlugins(ctx context.Context) (apitypes.PluginChange, error) {
+	if !s.hasServer.Load() {
+		return apitypes.PluginChange{}, apitypes.NotReady("%w", errStarting)
+	}
+	s.clients.Lock()
+	warnings, finish, err := s.plugins()
+	if cmp.Or(s.clients.state, apitypes.ClientsServed) != apitypes.ClientsServed || s.Life.Paused() {
+		err = errors.Join(err, s.Listeners.Suspend(true)) // The new ports wait with the others.
+	}
+	s.clients.Unlock()
+	if finish != nil {
+		if err := finish(ctx); err != nil {
+			return apitypes.PluginChange{}, err
+		}
+	}
+	if err != nil && !errors.Is(err, apitypes.ErrNotReady) {
+		err = apitypes.Refused("%w", err)
+	}
+	return apitypes.PluginChange{Running: s.Node().Plugins, Warnings: warnings}, err
+}
+
 func (s *Source) Stop() error {
 	if s.OnStopRequest == nil {
 		return apitypes.Refused("only the program that embeds this broker can stop it")

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backups"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/eventexchange"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/tracing"
@@ -52,9 +53,8 @@ type Config struct {
 	Name, Data string
 	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
-	// DefaultDeliveryLimit and EventExchange are described in broker.Config.
+	// DefaultDeliveryLimit is described in broker.Config.
 	DefaultDeliveryLimit int
-	EventExchange        bool
 	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
@@ -84,6 +84,7 @@ type Components struct {
 	Site       *standby.Site
 	Counters   *counting.Counters
 	Bodies     *bodies.Source
+	Events     *eventexchange.Switch
 	// Budgets describes the budgets of memory that don't belong to clients.
 	Budgets func() []figures.Budget
 	// Definitions imports definitions.
@@ -116,6 +117,7 @@ type Source struct {
 	cursors   map[entry.GroupID]gateway.Cursor // owned by the caller of ChangedQueues
 	messaging *messaging.Service
 	servers   servers.All
+	plugins   PluginSwitch
 	clients   struct {
 		sync.Mutex
 		state apitypes.Clients // "" until an operator changes it
@@ -151,8 +153,8 @@ func (s *Source) Open(c Components) {
 }
 
 // Serve gives the messaging service and the protocols' servers to the source. It is called before the broker is ready.
-func (s *Source) Serve(service *messaging.Service, all servers.All) {
-	s.messaging, s.servers = service, all
+func (s *Source) Serve(service *messaging.Service, all servers.All, plugins PluginSwitch) {
+	s.messaging, s.servers, s.plugins = service, all, plugins
 	s.MQTT.server = all.MQTT
 	s.hasServer.Store(true)
 }
@@ -211,7 +213,7 @@ func (s *Source) Node() apitypes.Node {
 		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
 		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
 	}
-	node.Plugins = protocolconf.Plugins(s.Listeners.Rows(), s.EventExchange)
+	node.Plugins = protocolconf.Plugins(s.Listeners.Rows(), s.isOpen.Load() && s.Events.IsOn())
 	node.BeingDrained = s.Clients() == apitypes.ClientsStopped
 	if s.isOpen.Load() {
 		node.LoginBackendsDown = s.Logins.BackendsDown()

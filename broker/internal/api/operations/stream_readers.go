@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -231,7 +232,7 @@ func (s *Source) Protocols() map[string]figures.Protocol {
 		return nil
 	}
 	counts := s.messaging.CountProtocols()
-	if s.servers.Stream != nil {
+	if s.Listeners.Of(listeners.Stream, listeners.Streams) != nil {
 		stream := counts[figures.LabelStream]
 		s.servers.Stream.Complete(&stream)
 		counts[figures.LabelStream] = stream

@@ -42,8 +42,6 @@ type Exchange struct {
 	Publisher     *emit.Publisher
 	// Place returns the brokers that have a group.
 	Place func(entry.GroupID) (leader string, members []string)
-
-	alarm apitypes.Alarm // owned by the caller of OnAlarm
 }
 
 // Declare creates the exchange and its vhost, unless they exist.
@@ -123,14 +121,13 @@ func (x *Exchange) encode(headers amqp.Table) amqp.RawProperties {
 	return encoded
 }
 
-// OnAlarm takes each new state of this broker's alarms. Only one goroutine may call it.
-func (x *Exchange) OnAlarm(now apitypes.Alarm) {
+// onAlarm takes a change of this broker's alarms.
+func (x *Exchange) onAlarm(before, now apitypes.Alarm) {
 	for _, kind := range apitypes.LowOnMemoryAndDisk.Kinds() {
-		if now.Has(kind) != x.alarm.Has(kind) {
+		if now.Has(kind) != before.Has(kind) {
 			x.publish(either(now.Has(kind), "alarm.set", "alarm.cleared"), amqp.Table{"source": string(kind), "node": x.Broker})
 		}
 	}
-	x.alarm = now
 }
 
 func either(isFirst bool, first, second string) string {

@@ -34,11 +34,14 @@ type Journal struct {
 
 // WatchEvents sets the function that gets the changes which one gateway session has submitted. It runs on the
 // topology's loop. Each broker watches only its own session. So the cluster reports each change once, and a replay
-// of the log reports nothing. REQUIRES: the loop does not run yet.
+// of the log reports nothing. Nothing is reported until SetWatching. REQUIRES: the loop does not run yet.
 func (m *Store) WatchEvents(session entry.SessionID, f func([]topology.Event)) {
-	m.replica.effects.Watched = session
+	m.replica.watched = session
 	m.replica.onEvents = f
 }
+
+// SetWatching begins or ends the reports of WatchEvents, from the next entry on.
+func (m *Store) SetWatching(is bool) { m.replica.isWatching.Store(is) }
 
 // Audit makes this broker write an audit line for each journal entry that the given gateway session causes. As with
 // WatchEvents, each broker passes its own session, before the loop runs.

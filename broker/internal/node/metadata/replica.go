@@ -54,6 +54,8 @@ type replica struct {
 	trimmed     bool
 	effects     topology.Effects       // the effects of the latest entry; Apply reuses their memory
 	onEvents    func([]topology.Event) // gets the changes that this broker has submitted: see WatchEvents
+	watched     entry.SessionID        // the session of those changes
+	isWatching  atomic.Bool            // see SetWatching
 	results     ownResults             // the results of this broker's submissions, until their callers take them
 	quorums     smallestQuorums        // the ack quorums that each group's queues use
 	formatLevel atomic.Uint64          // the state's format level, readable without mu
@@ -136,6 +138,10 @@ func (r *replica) Apply(term, index uint64, payload []byte) error {
 	r.checkpoints.EntryApplied(term, index, len(payload))
 	fx := &r.effects
 	fx.Reset()
+	fx.Watched = 0
+	if r.isWatching.Load() {
+		fx.Watched = r.watched
+	}
 	if err := r.changeState(term, index, payload, fx); err != nil {
 		return err
 	}

@@ -137,6 +137,12 @@ func (s *Statuses) SetAddresses(name string, addresses []string) {
 	s.mu.addresses[name] = addresses
 }
 
+// SetOwnAddresses is like SetAddresses for this broker, and announces the change.
+func (s *Statuses) SetOwnAddresses(addresses []string) {
+	s.SetAddresses(s.layout.Self(), addresses)
+	s.announceToAll()
+}
+
 // PeerDown forgets the alarm and the usage of a broker that has become unreachable.
 func (s *Statuses) PeerDown(name string) {
 	s.setAlarm(name, "")

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/address"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -100,9 +101,9 @@ func (c Config) Check() error {
 
 // Set holds a broker's listeners.
 type Set struct {
-	config       Config
-	certificates Certificates
-	bound        base.Table[int, listener] // by the position in Config.endpoints
+	config       Config // as at the start; Change leaves it alone
+	certificates atomic.Pointer[Certificates]
+	bound        base.Table[int, listener] // in the order of binding
 	proxies      []netip.Prefix
 	refusing     atomic.Bool
 }
@@ -121,7 +122,8 @@ func Open(c Config, secure Certificates) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Set{config: c, certificates: secure, proxies: proxies}
+	s := &Set{config: c, proxies: proxies}
+	s.certificates.Store(&secure)
 	for i, e := range c.endpoints() {
 		kind, at := e.kind, e.address
 		if err := s.bind(i, e, at); err != nil && kind == Prometheus {
@@ -149,7 +151,7 @@ func (s *Set) bind(position int, e endpoint, at string) error {
 		l = &proxyListener{l, s.proxies}
 	}
 	if row.TLS {
-		l = tls.NewListener(slots.Listener{Listener: l}, s.certificates.configs[e])
+		l = tls.NewListener(slots.Listener{Listener: l}, s.certificates.Load().configs[e])
 	}
 	s.bound.Put(position, listener{l, e, socket})
 	return nil
@@ -177,10 +179,19 @@ func (s *Set) Of(kinds ...Kind) (found []net.Listener) {
 
 // Addr returns the first address of a kind, or nil if there is no such listener.
 func (s *Set) Addr(kind Kind) net.Addr {
-	if all := s.Of(kind); all != nil {
-		return all[0].Addr()
+	if l, listens := s.first(kind); listens {
+		return l.Addr()
 	}
 	return nil
+}
+
+func (s *Set) first(kind Kind) (_ listener, found bool) {
+	for _, l := range s.bound.All() {
+		if l.kind == kind {
+			return l, true
+		}
+	}
+	return listener{}, false
 }
 
 // Ports returns the ports of the listeners for AMQP and HTTP, by the scheme of their URLs.
@@ -224,9 +235,12 @@ func (s *Set) Describe(broker string) (all []apitypes.Listener) {
 	return all
 }
 
+// CertificateSources returns the certificates of the listeners. The caller must not change the slice.
+func (s *Set) CertificateSources() []*certificates.Source { return s.certificates.Load().Sources }
+
 // CertificateEnds returns the earliest expiry of the listeners' certificates, or zero without TLS.
 func (s *Set) CertificateEnds() (first time.Time) {
-	for _, source := range s.certificates.Sources {
+	for _, source := range s.CertificateSources() {
 		for _, life := range source.Lives() {
 			if first.IsZero() || life.End.Before(first) {
 				first = life.End
@@ -291,16 +305,16 @@ func (s *Set) advertisedStream(kind Kind, host string, port uint32, backbone str
 // the configured address to advertise (HOST or HOST:PORT), the listener's address, or the host of
 // the backbone address.
 func (s *Set) advertised(kind Kind, wanted, backbone string) []string {
-	if s.Addr(kind) == nil || wanted == "-" {
+	first, listens := s.first(kind)
+	if !listens || wanted == "-" {
 		return nil
 	}
 	host, port, err := net.SplitHostPort(wanted)
 	if err != nil {
 		host = strings.Trim(wanted, "[]")
-		_, port, _ = net.SplitHostPort(s.Addr(kind).String())
+		_, port, _ = net.SplitHostPort(first.Addr().String())
 	}
-	first := protocolconf.Addresses(s.config.Addresses[kind])[0]
-	for _, host := range []string{host, address.Host(first), address.Host(backbone)} {
+	for _, host := range []string{host, address.Host(first.address), address.Host(backbone)} {
 		if at := net.JoinHostPort(host, port); !address.IsWildcard(at) {
 			return []string{string(kind) + "://" + at}
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 
@@ -98,21 +99,29 @@ func (c Config) checkTLS() error {
 type Certificates struct {
 	// Sources has one source for each set of files. The caller keeps them current.
 	Sources []*certificates.Source
+	byFiles map[certificates.Files]*certificates.Source
 	configs map[endpoint]*tls.Config
 }
 
 // OpenCertificates reads the files of all listeners. On an error, it still returns the sources that it could read.
 // REQUIRES: c has passed Check.
 func (c Config) OpenCertificates() (Certificates, error) {
-	o := opener{logger: c.Logger, byFiles: map[certificates.Files]*certificates.Source{}}
-	configs := map[endpoint]*tls.Config{}
-	for _, e := range c.secure() {
-		configs[e] = o.config(e.kind, c.options(e))
-	}
 	for _, note := range c.notes() {
 		c.Logger.Warn("a TLS option is not applied as written", "option", note.Key, "why", note.Why)
 	}
-	return Certificates{o.sources, configs}, errors.Join(o.errs...)
+	return c.addCertificates(Certificates{}, c.secure())
+}
+
+// addCertificates returns a copy of known that also serves the given endpoints. New sources come last.
+func (c Config) addCertificates(known Certificates, secure []endpoint) (Certificates, error) {
+	o := opener{logger: c.Logger, byFiles: map[certificates.Files]*certificates.Source{}, sources: slices.Clone(known.Sources)}
+	configs := map[endpoint]*tls.Config{}
+	maps.Copy(o.byFiles, known.byFiles)
+	maps.Copy(configs, known.configs)
+	for _, e := range secure {
+		configs[e] = o.config(e.kind, c.options(e))
+	}
+	return Certificates{o.sources, o.byFiles, configs}, errors.Join(o.errs...)
 }
 
 // opener reads each set of files once, and collects the errors.

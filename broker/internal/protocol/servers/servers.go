@@ -4,6 +4,7 @@ package servers
 import (
 	"context"
 	"log/slog"
+	"net"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/amqp091server"
@@ -47,8 +48,13 @@ type All struct {
 	Transport *transport.Server
 	AMQP      *amqp091server.Server
 	MQTT      *mqttserver.Server
-	Stream    *streamserver.Counts // nil without a listener for the stream protocol
+	Stream    *streamserver.Counts
+
+	starter starter
 }
+
+// Serve accepts clients on a listener for messages that was opened after Start.
+func (a All) Serve(l net.Listener, row protocolconf.Listener) { a.starter.accept(l, row) }
 
 // Start accepts clients on all listeners for messages.
 func Start(c Config) All {
@@ -56,12 +62,13 @@ func Start(c Config) All {
 		Config:    c,
 		transport: transport.New(c.Service, c.Sockets, c.Logger),
 		protocols: c.Listeners.Protocols(),
+		serverFor: map[protocolconf.Protocol]func(protocolconf.Listener) transport.Protocol{},
 	}
 	amqp := s.startAMQP()
 	s.startSTOMP()
 	mqtt := s.startMQTT()
 	stream := s.startStream()
-	return All{Transport: s.transport, AMQP: amqp, MQTT: mqtt, Stream: stream}
+	return All{Transport: s.transport, AMQP: amqp, MQTT: mqtt, Stream: stream, starter: s}
 }
 
 // starter holds what Start gives to every server.
@@ -69,23 +76,29 @@ type starter struct {
 	Config
 	transport *transport.Server
 	protocols protocolconf.Config
+	serverFor map[protocolconf.Protocol]func(protocolconf.Listener) transport.Protocol // unchanged after Start
 }
 
 // serve accepts clients on each open listener of a protocol. serverFor returns the server for one listener.
 func (s starter) serve(protocol protocolconf.Protocol, serverFor func(protocolconf.Listener) transport.Protocol) {
+	s.serverFor[protocol] = serverFor
 	for _, row := range protocolconf.Listeners {
 		if row.Protocol != protocol {
 			continue
 		}
 		for _, l := range s.Listeners.Of(listeners.Kind(row.Flag)) {
-			server := serverFor(row)
-			s.Life.Spawn(func() {
-				if err := s.transport.Serve(l, server); err != nil {
-					s.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
-				}
-			})
+			s.accept(l, row)
 		}
 	}
+}
+
+func (s starter) accept(l net.Listener, row protocolconf.Listener) {
+	server := s.serverFor[row.Protocol](row)
+	s.Life.Spawn(func() {
+		if err := s.transport.Serve(l, server); err != nil && s.Listeners.Has(l) {
+			s.Logger.Error("a listener stopped with an error", "address", l.Addr(), "err", err)
+		}
+	})
 }
 
 // startAMQP serves both versions of AMQP. The server of 0-9-1 hands the clients of 1.0 over.
@@ -148,11 +161,7 @@ func (s starter) startStream() *streamserver.Counts {
 	server.Transport = s.transport
 	server.Stream = s.protocols.Stream
 	server.CompatibleVersion = amqp091server.CompatibleVersion
-	s.serve(protocolconf.ProtocolStream, func(l protocolconf.Listener) transport.Protocol {
-		if server.Counts == nil {
-			server.Counts = new(streamserver.Counts)
-		}
-		return server.For(l.Flag)
-	})
+	server.Counts = new(streamserver.Counts)
+	s.serve(protocolconf.ProtocolStream, func(l protocolconf.Listener) transport.Protocol { return server.For(l.Flag) })
 	return server.Counts
 }

@@ -51,6 +51,7 @@ type Server struct {
 		sync.Mutex
 		stopping  bool
 		listeners map[net.Listener]struct{}
+		origins   map[net.Conn]net.Listener          // the listener that has accepted each socket, or nil
 		sockets   map[net.Conn]*messaging.Connection // the value is nil during the handshake
 		places    map[net.Conn]slots.Place           // of the sockets in their handshakes
 	}
@@ -64,13 +65,14 @@ func New(service *messaging.Service, limit *sockets.Limit, log *slog.Logger) *Se
 	s.Handshakes = slots.NewHandshakeDoor()
 	s.churn.ended = make(chan struct{})
 	s.mu.listeners = make(map[net.Listener]struct{})
+	s.mu.origins = make(map[net.Conn]net.Listener)
 	s.mu.sockets = make(map[net.Conn]*messaging.Connection)
 	s.mu.places = make(map[net.Conn]slots.Place)
 	return s
 }
 
 // Serve accepts connections on l until l fails or the server stops, and then closes l.
-// It returns nil after Stop.
+// It returns nil after Stop. Before it returns an error, it closes the connections that l has accepted.
 func (s *Server) Serve(l net.Listener, p Protocol) error {
 	s.mu.Lock()
 	if s.mu.stopping {
@@ -98,7 +100,7 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 			if _, isTLS := socket.(*tls.Conn); isTLS && n%acceptsPerTurn == 0 {
 				s.Handshakes.Enter().Leave() // Accept no faster than the handshakes go on.
 			}
-			s.Start(ctx, socket, p)
+			s.start(ctx, socket, p, l)
 			continue
 		}
 		if s.stopping() {
@@ -106,6 +108,7 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 		}
 		var temporary net.Error
 		if errors.Is(err, net.ErrClosed) || !errors.As(err, &temporary) {
+			s.forget(l)
 			return fmt.Errorf("accept: %w", err)
 		}
 		// Most likely no file descriptors are left. Wait until some are freed.
@@ -113,6 +116,26 @@ func (s *Server) Serve(l net.Listener, p Protocol) error {
 		s.Log.Warn("accept failed", "err", err, "retry in", pause)
 		timer := time.NewTimer(pause)
 		<-timer.C
+	}
+}
+
+// forget closes the connections of a listener that has ended.
+func (s *Server) forget(l net.Listener) {
+	accepted := make(map[net.Conn]*messaging.Connection)
+	s.mu.Lock()
+	delete(s.mu.listeners, l)
+	for socket, origin := range s.mu.origins {
+		if origin == l {
+			accepted[socket] = s.mu.sockets[socket]
+		}
+	}
+	s.mu.Unlock()
+	for socket, c := range accepted {
+		if c == nil {
+			socket.Close()
+		} else {
+			c.Disconnect("the broker has closed this port")
+		}
 	}
 }
 
@@ -125,6 +148,11 @@ func (s *Server) stopping() bool {
 // Start serves a new connection on a goroutine of its own. While many clients are in their handshakes it
 // waits, and so further clients wait in the kernel's backlog, where they cost nothing.
 func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
+	s.start(ctx, socket, p, nil)
+}
+
+// start is Start for a socket of the given listener, which may be nil.
+func (s *Server) start(ctx context.Context, socket net.Conn, p Protocol, origin net.Listener) {
 	s.churn.admit()
 	place := s.door.Enter()
 	s.mu.Lock()
@@ -142,6 +170,7 @@ func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
 		return
 	}
 	s.mu.sockets[socket], s.mu.places[socket] = nil, place
+	s.mu.origins[socket] = origin
 	s.serving.Add(1)
 	s.mu.Unlock()
 	go func() {
@@ -155,6 +184,7 @@ func (s *Server) Start(ctx context.Context, socket net.Conn, p Protocol) {
 		s.mu.Lock()
 		s.churn.remove(s.mu.sockets[socket])
 		delete(s.mu.sockets, socket)
+		delete(s.mu.origins, socket)
 		s.leaveDoor(socket)
 		s.mu.Unlock()
 	}()
