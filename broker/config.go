@@ -102,6 +102,11 @@ type Config struct {
 	Prometheus string
 	// PrometheusTLS is like Prometheus, but with TLS. The start fails if the address is in use. Default none.
 	PrometheusTLS string
+	// PrometheusPerObject makes /metrics of these two listeners serve a series for each queue, channel and connection.
+	PrometheusPerObject bool
+	// StampTime writes the time of arrival into each publish: into the property timestamp, and the header timestamp_in_ms.
+	// StampBroker writes Name into the header x-routed-by. Each is "if-missing" or "always". Default: no stamp.
+	StampTime, StampBroker string
 	// Fsync sets when a write counts as durable: "always" (default), "interval" or "never". On power
 	// loss, "interval" loses at most the writes of the last FsyncInterval, and "never" loses all writes
 	// that the operating system had not flushed.

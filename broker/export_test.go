@@ -106,7 +106,7 @@ func (c checkedReplicas) Forget(g entry.GroupID, reached entry.Position) error {
 func (b *Broker) Source() *operations.Source {
 	s := b.newManagement(b.listeners, sockets.Shares{}, b.log, b.alarms, time.Now())
 	s.Open(b.components())
-	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091server.New(b.server, b.AMQPConfig())})
+	s.Serve(b.messaging, servers.All{Transport: b.server, AMQP: amqp091server.New(b.server, b.AMQPConfig())}, nil)
 	return s
 }
 

@@ -63,8 +63,8 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
-		CORS:        httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
-		OpenMetrics: metrics.RabbitMQHandler(source, BuildVersion),
+		CORS:             httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
+		PerObjectMetrics: b.config.PrometheusPerObject,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {
@@ -172,7 +172,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		Name: b.config.Name, Replicas: b.layout.PresentReplicas(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
-		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause,
+		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.serverSettings().MaxProperties),
 		Cluster: messagingCluster{b.cluster.Peers, b.cluster.Statuses, b.cluster.Elections}, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {

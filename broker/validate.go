@@ -100,6 +100,7 @@ func (c Config) validate() error {
 	c.validateGraces(refuse)
 	c.validateClients(refuse)
 	c.validateEvents(refuse)
+	c.validateStamps(refuse)
 	return errors.Join(errs...)
 }
 

@@ -95,6 +95,13 @@ data: /var/lib/mirrormq
 #prometheus: 127.0.0.1:15692
 #prometheus-tls: 127.0.0.1:15691
 
+# With true, their /metrics has a series for each queue, channel and connection.
+#prometheus-per-object: false
+
+# Write the time of arrival, and this broker's name, into each publish: if-missing or always. Default: never.
+#stamp-time: if-missing
+#stamp-broker: always
+
 # Go's profiler. It has no password: give it a loopback address, if any.
 #pprof: 127.0.0.1:6060
 

@@ -84,7 +84,7 @@ func newChannel(c *Connection, number uint16, id queue.ChannelID, sink Sink) *Ch
 	ch.counts = channelCounts{mode: &ch.Publisher.mode, connection: &c.counters}
 	ch.Publisher = Publisher{
 		parts: &c.publishing, channel: ch, transactions: &ch.transactions, tracer: &ch.tracer, counts: &ch.counts,
-		confirms: confirms{tracer: &ch.tracer, unsent: outbox.Confirms{Encoder: sink}},
+		confirms: confirms{tracer: &ch.tracer, counts: &ch.counts, unsent: outbox.Confirms{Encoder: sink}},
 	}
 	return ch
 }

@@ -202,14 +202,14 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, s
 			s.stream.grant(int(n))
 		}
 		s.buffer.group.CountStreamAcks(s.subscription.consumer, n)
-		counted.of(&s.channel.counts).Ack += n
+		counted.ofQueue(&s.channel.counts, s.queue).Ack += n
 		s.acked = s.acked[:0]
 		return s.stream.Bookmark.AppendOp(ops, q), settlements
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
-		counted.of(&s.channel.counts).Ack += entry.Count(s.acked)
+		counted.ofQueue(&s.channel.counts, s.queue).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
@@ -28,6 +29,7 @@ func (ch *Channel) HasFailedPublish() bool { return ch.Publisher.confirms.failed
 // confirms holds the confirm tags of a channel's publishes, and how many of them are answered.
 type confirms struct {
 	tracer        *tracer
+	counts        *channelCounts
 	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
 	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
 
@@ -38,10 +40,11 @@ type confirms struct {
 	pace   raftgroup.PublisherPace // estimates whether the publisher waits for its confirms
 }
 
-// confirmRange is a run of one channel's publishes in a submission. The publishes have consecutive
+// confirmRange is a run of one channel's publishes to one exchange in a submission. The publishes have consecutive
 // tags and are consecutive ops.
 type confirmRange struct {
 	to          *confirms
+	exchange    *routing.ExchangeCounts // nil for the stream protocol
 	first, last uint64
 	op          int  // index of the first publish among the submission's ops
 	mandatory   bool // the publishes are nacked if all their queues turn out to be deleted

@@ -57,6 +57,7 @@ func (cs *consumerSet) answerGet(s *consumer, r gateway.GetReply) {
 		counted.Get = 1
 	}
 	s.channel.counts.sum.Add(&counted)
+	s.channel.counts.parts.AddQueue(s.queue.Name, &counted)
 	cs.counters.sum.counts.Add(&counted)
 	if !r.Found {
 		if s.channel.IsOpen() {

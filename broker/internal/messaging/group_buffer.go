@@ -102,11 +102,11 @@ func (b *groupBuffer) enqueue(from *Publisher, r *routing.Route, t *routing.Targ
 // other groups must confirm the publish too.
 //
 // REQUIRES: useQuorum was called before the publish was appended.
-func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared *sharedConfirm) {
+func (b *groupBuffer) confirmTo(to *confirms, exchange *routing.ExchangeCounts, tag uint64, mandatory bool, shared *sharedConfirm) {
 	op := b.published - 1
 	if n := len(b.confirms); n > 0 && shared == nil {
 		prev := &b.confirms[n-1]
-		isAlike := prev.to == to && prev.shared == nil && prev.mandatory == mandatory
+		isAlike := prev.to == to && prev.exchange == exchange && prev.shared == nil && prev.mandatory == mandatory
 		// Extend the previous range if this publish continues it, both in its tags and in its ops. If the range has the
 		// tags 5 to 7 as the ops 0 to 2, the tag 8 must be op 3. Another channel's publish may have taken that place.
 		if isAlike && tag == prev.last+1 && op == prev.op+int(tag-prev.first) {
@@ -114,7 +114,7 @@ func (b *groupBuffer) confirmTo(to *confirms, tag uint64, mandatory bool, shared
 			return
 		}
 	}
-	b.confirms = append(b.confirms, confirmRange{to: to, first: tag, last: tag, op: op, mandatory: mandatory, shared: shared})
+	b.confirms = append(b.confirms, confirmRange{to: to, exchange: exchange, first: tag, last: tag, op: op, mandatory: mandatory, shared: shared})
 }
 
 // flushIfFull flushes if the ops have reached flushBytes.

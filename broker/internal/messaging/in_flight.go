@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -85,17 +86,19 @@ func (f *inFlight) answerRange(r confirmRange, v verdict) {
 	f.putConfirms(r.to, r.first, r.last, nack)
 	if !nack {
 		f.counters.sum.counts.Confirm += r.last - r.first + 1
+		r.to.counts.confirmed(r.exchange, r.last-r.first+1)
 	}
 }
 
 // confirmUnroutable confirms or nacks a publish that has reached no queue.
-func (f *inFlight) confirmUnroutable(c *confirms, tag uint64, nack bool) {
+func (f *inFlight) confirmUnroutable(c *confirms, exchange *routing.ExchangeCounts, tag uint64, nack bool) {
 	f.outbox.Lock()
 	defer f.outbox.Unlock()
 	if nack {
 		c.failedPublish.Store(true)
 	} else {
 		f.counters.sum.counts.Confirm++
+		c.counts.confirmed(exchange, 1)
 	}
 	f.putConfirms(c, tag, tag, nack)
 }

@@ -156,6 +156,9 @@ func (p *Publisher) storedForm(properties amqp.RawProperties, sections []byte, b
 	if p.isBridged() {
 		properties = p.takeBridgeHeader(properties) // Restore the message's original exchange, key and delivery count.
 	}
+	if stamps := p.parts.broker.stamps; stamps != nil && !p.parts.bridge { // A migration's messages have the old broker's.
+		properties = stamps.Apply(properties)
+	}
 	if p.incoming.Options.MayDelay {
 		properties = p.takeDelay(properties)
 	}
@@ -303,7 +306,7 @@ func (p *Publisher) enqueueToTargets(r *routing.Route, tag uint64, properties, b
 		}
 		b.enqueue(p, r, t, properties, body)
 		if tag != 0 {
-			b.confirmTo(&p.confirms, tag, in.mandatory, shared)
+			b.confirmTo(&p.confirms, r.Counts, tag, in.mandatory, shared)
 		}
 		if t.IsEarly(tag, r, &in.Options, p.parts.isLink) {
 			b.early++
@@ -325,7 +328,7 @@ func (p *Publisher) enqueueAssembled() {
 	b := bufferOf(in.target)
 	a := assembledPublish{
 		ops: in.assembled, unproved: in.Unproved, quorum: b.quorumFor(in.target, in.Options.MinQuorum),
-		confirms: &p.confirms, tag: p.nextTag(), mandatory: in.mandatory, delayed: in.Options.Delay.For > 0,
+		confirms: &p.confirms, exchange: in.Route.Counts, tag: p.nextTag(), mandatory: in.mandatory, delayed: in.Options.Delay.For > 0,
 	}
 	a.early = in.target.IsEarly(a.tag, in.Route, &in.Options, c.isLink)
 	c.tally.published(p.counts, in.Route, in.size)
@@ -346,6 +349,7 @@ type assembledPublish struct {
 	unproved  routing.UnprovedRoute
 	quorum    replicate.Quorum
 	confirms  *confirms // of its channel
+	exchange  *routing.ExchangeCounts
 	tag       uint64
 	mandatory bool
 	delayed   bool
@@ -368,7 +372,7 @@ func (a *assembledPublish) addTo(b *groupBuffer) {
 	b.unproved.Add(a.unproved)
 	b.markDirty()
 	if a.tag != 0 {
-		b.confirmTo(a.confirms, a.tag, a.mandatory, nil)
+		b.confirmTo(a.confirms, a.exchange, a.tag, a.mandatory, nil)
 	}
 	if a.early {
 		b.early++
@@ -385,7 +389,7 @@ func (a *assembledPublish) submitAlone(b *groupBuffer) {
 		s.NoTimeout = true // Without a confirm, the client would never learn of a loss.
 	} else {
 		s.WantsConfirm, s.Quorum = true, a.quorum
-		s.confirms = []confirmRange{{to: a.confirms, first: a.tag, last: a.tag, mandatory: a.mandatory}}
+		s.confirms = []confirmRange{{to: a.confirms, exchange: a.exchange, first: a.tag, last: a.tag, mandatory: a.mandatory}}
 	}
 	b.submitAsReader(s)
 }

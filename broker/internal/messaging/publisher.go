@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/stamps"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -55,6 +56,7 @@ type publishParts struct {
 // publishBroker is what the publishes of all connections need of their Service. Safe from any goroutine.
 type publishBroker struct {
 	maxMessageSize int64
+	stamps         *stamps.Stamper // may be nil
 	quorums        *atomic.Pointer[queueargs.AckQuorums]
 	topology       topologyViewer // has the settings of a bridged message's queue
 	held           *heldMemory    // counts a huge body until it is submitted

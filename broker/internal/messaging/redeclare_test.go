@@ -24,7 +24,7 @@ func TestAPublishLingersOnlyIfItsClientWaitsForDeclarationsAlone(t *testing.T) {
 			case 'p', 'w':
 				b.ops, b.published = []byte("a publish"), 1
 				if step == 'w' {
-					b.confirmTo(&ch.Publisher.confirms, ch.Publisher.confirms.published.Add(1), false, nil)
+					b.confirmTo(&ch.Publisher.confirms, nil, ch.Publisher.confirms.published.Add(1), false, nil)
 				}
 				b.flush()
 			case 'c', 'e':

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/incidents"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/stamps"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -28,6 +29,7 @@ type Config struct {
 	AckQuorum        string          // default ack quorum of queues; "" for the majority
 	DefaultQueueType string          // for vhosts that set none; "" for classic
 	MaxMessageSize   int64           // maximum size of a body, in bytes
+	Stamps           *stamps.Stamper // nil if publishes get no stamps
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
 	PublishTimeout   time.Duration   // how long a publish waits for a refresh of the topology; 0 or less for no limit
 	MaxConnections   int             // 0 for no limit
@@ -135,6 +137,7 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s.publishing = publishBroker{
 		maxMessageSize: config.MaxMessageSize, quorums: &s.quorums, topology: metadata, held: &s.held, incidents: &s.incidents,
+		stamps: config.Stamps,
 	}
 	s.tracing = traceBroker{tap: config.Tap, firehose: config.Firehose, topology: metadata, leads: config.Leads}
 	s.replays = streams.Replays{Rate: config.ReplayRate, Enqueues: config.Enqueues}

@@ -76,6 +76,20 @@ func (s *Service) ListChannels() []apitypes.Channel {
 	return list
 }
 
+// BreakDownChannels is like ListChannels, and also sets each channel's Breakdown.
+func (s *Service) BreakDownChannels() []apitypes.Channel {
+	var list []apitypes.Channel
+	for _, c := range s.connections.list() {
+		for _, ch := range c.channels.open() {
+			d := ch.describe()
+			counts, parts := c.counters.breakdownOf(ch)
+			d.Counters, d.Breakdown = counts, &parts
+			list = append(list, d)
+		}
+	}
+	return list
+}
+
 // details returns the names of the channel and of its connection.
 func (ch *Channel) details() apitypes.ChannelDetails {
 	c := ch.conn

@@ -295,7 +295,7 @@ func (r *streamConsumer) content(d *delivery, stored []byte) entry.Content {
 // number of its messages.
 func (w *writer) writtenFromStream(d *delivery) {
 	to, messages := d.to, max(d.remaining, 1)
-	w.tally.of(&to.channel.counts).Deliver += uint64(messages)
+	w.tally.ofQueue(&to.channel.counts, to.queue).Deliver += uint64(messages)
 	to.uncredited += int(messages)
 	to.stream.unwritten--
 	if to.stream.unwritten == 0 {

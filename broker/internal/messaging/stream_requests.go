@@ -119,7 +119,7 @@ func (p *Publisher) AppendToStream(q *topology.Queue, producer StreamProducer, e
 		p.tracer.traceAppend(q, tag, entries)
 	}
 	// The publish counts as mandatory, so that it is nacked if the stream is gone.
-	b.confirmTo(&p.confirms, tag, true, nil)
+	b.confirmTo(&p.confirms, nil, tag, true, nil)
 	b.patient = b.patient || producer.Name != "" // A named producer's publish must not time out.
 	b.flushIfFull()
 }

@@ -138,8 +138,8 @@ func (tx *transaction) mayHaveLostFanOut(result txResult) bool {
 func (tx *transaction) noteAcked(ch *Channel, counted *tally) {
 	for _, s := range tx.settled {
 		s.delivery.channelQueue.noteOutcome(s.delivery.message, Acked)
+		counted.ofQueue(&ch.counts, s.delivery.channelQueue.queue).Ack++
 	}
-	counted.of(&ch.counts).Ack += uint64(len(tx.settled))
 	ch.prefetch.free()
 }
 

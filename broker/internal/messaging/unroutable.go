@@ -20,12 +20,12 @@ func (p *Publisher) unroutable(r *routing.Route, mandatory bool, tag uint64, pro
 		c.outbox.Send(func(dst []byte) []byte { return append(dst, returned...) })
 	}
 	if tag != 0 {
-		c.inFlight.confirmUnroutable(&p.confirms, tag, p.incoming.Unrefreshed)
+		c.inFlight.confirmUnroutable(&p.confirms, r.Counts, tag, p.incoming.Unrefreshed)
 	}
 }
 
 func (p *Publisher) countUnroutable(r *routing.Route, mandatory bool) {
-	counts := p.parts.tally.of(p.counts)
+	counts := p.parts.tally.ofRoute(p.counts, r)
 	if mandatory {
 		counts.ReturnUnroutable++
 	} else {

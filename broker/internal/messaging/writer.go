@@ -420,7 +420,7 @@ func (w *writer) written(e *encoded) {
 	if to.noAck && to.channel.tracer.hasTracedDeliveries() {
 		to.channelQueue.traceWritten(d.message)
 	}
-	counts := w.tally.of(&to.channel.counts)
+	counts := w.tally.ofQueue(&to.channel.counts, to.queue)
 	if d.redelivered {
 		counts.Redeliver++
 		w.service.noteRedelivery(d)

@@ -65,6 +65,22 @@ func pausesMinority(mode string) (string, string) {
 	return "true", ""
 }
 
+func boolean(value string) (string, string) {
+	if value != "true" && value != "false" {
+		return "", "the value is neither true nor false"
+	}
+	return value, ""
+}
+
+// stampMode translates an interceptor's key overwrite. Either value turns the interceptor on.
+func stampMode(overwrite string) (string, string) {
+	if overwrite == "true" {
+		return "always", ""
+	}
+	_, problem := boolean(overwrite)
+	return "if-missing", problem
+}
+
 func sessionTimeout(t *translator, s Setting) {
 	if minutes, err := strconv.ParseUint(s.Value, 10, 26); err != nil || minutes == 0 {
 		t.leaveRisky(s, minutes == 0, "a session lasts 8 hours: write a number of minutes")
@@ -150,6 +166,9 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "management.cors.max_age", flag: "cors-max-age", into: corsMaxAge},
 	{key: "event_exchange.vhost", flag: "event-vhost"},
 	{key: "event_exchange.protocol", flag: "event-protocol"},
+	{key: "message_interceptors.incoming.set_header_timestamp.overwrite", flag: "stamp-time", into: stampMode},
+	{key: "message_interceptors.incoming.set_header_routing_node.overwrite", flag: "stamp-broker", into: stampMode},
+	{key: "prometheus.return_per_object_metrics", flag: "prometheus-per-object", into: boolean},
 	{key: "prometheus.tcp.port", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.ip", do: part("prometheus", "15692")},
 	{key: "prometheus.tcp.listener", do: listener("prometheus")},

@@ -181,9 +181,12 @@ func TestOnlySettingsWithoutEffectOnClientsAreHarmless(t *testing.T) {
 	wantTranslation(t, "default_queue_type = jms", "default-queue-type", "", "default_queue_type")
 	wantTranslation(t, "hipe_compile = true\nnet_ticktime = 60\nraft.wal_max_entries = 1", "", "", "")
 	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", "0.0.0.0:5672,0.0.0.0:5673", "")
+	wantTranslation(t, "prometheus.return_per_object_metrics = true", "prometheus-per-object", "true", "")
+	wantTranslation(t, "message_interceptors.incoming.set_header_timestamp.overwrite = false", "stamp-time", "if-missing", "")
+	wantTranslation(t, "message_interceptors.incoming.set_header_routing_node.overwrite = true", "stamp-broker", "always", "")
 	for _, key := range []string{
 		"default_limits.vhosts.1.max_queues", "default_policies.operator.a.expires", "cluster_queue_limit", "hartbeat",
-		"management.http_log_dir", "prometheus.path", "prometheus.return_per_object_metrics",
+		"management.http_log_dir", "prometheus.path",
 	} {
 		wantTranslation(t, key+" = 1", "", "", key)
 	}

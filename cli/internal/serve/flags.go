@@ -124,13 +124,27 @@ func readPageFlags(c *cli.Context, config *broker.Config) {
 	config.CORSMaxAge = c.Duration("cors-max-age")
 }
 
-// eventFlags returns the flags for the event exchange.
+// readEventFlags copies the flags of eventFlags into a configuration.
+func readEventFlags(c *cli.Context, config *broker.Config) {
+	config.PrometheusPerObject = c.Bool("prometheus-per-object")
+	config.EventExchange = c.Bool("event-exchange")
+	config.EventVhost = c.String("event-vhost")
+	config.EventProtocol = c.String("event-protocol")
+	config.OTLPEndpoint = c.String("otlp-endpoint")
+	config.StampTime = cmdline.Keyword(c, "stamp-time")
+	config.StampBroker = cmdline.Keyword(c, "stamp-broker")
+}
+
+// eventFlags returns the flags for monitors: series, events, traces and stamps.
 func eventFlags() []cli.Flag {
 	return []cli.Flag{
+		&cli.BoolFlag{Name: "prometheus-per-object", EnvVars: envName("prometheus-per-object"), Usage: "serve a series for each queue, channel and connection at /metrics of --prometheus"},
 		&cli.BoolFlag{Name: "event-exchange", EnvVars: envName("event-exchange"), Usage: "publish events to the exchange amq.rabbitmq.event"},
 		&cli.StringFlag{Name: "event-vhost", EnvVars: envName("event-vhost"), Usage: "put that exchange into `VHOST` instead of the default vhost"},
 		&cli.StringFlag{Name: "event-protocol", EnvVars: envName("event-protocol"), Value: "amqp_0_9_1", Usage: "the `FORM` of events: amqp_0_9_1 for headers, or amqp_1_0 for message annotations"},
 		&cli.StringFlag{Name: "otlp-endpoint", EnvVars: envName("otlp-endpoint"), Usage: "let traces send spans to the OpenTelemetry collector at this `URL`"},
+		&cli.StringFlag{Name: "stamp-time", EnvVars: envName("stamp-time"), DefaultText: "never", Usage: "`WHEN` a publish gets the time of its arrival as timestamp and timestamp_in_ms: if-missing or always"},
+		&cli.StringFlag{Name: "stamp-broker", EnvVars: envName("stamp-broker"), DefaultText: "never", Usage: "`WHEN` a publish gets this broker's name as x-routed-by: if-missing or always"},
 	}
 }
 
@@ -258,9 +272,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
-		EventExchange: c.Bool("event-exchange"), EventVhost: c.String("event-vhost"), EventProtocol: c.String("event-protocol"),
-		OTLPEndpoint: c.String("otlp-endpoint"),
-		Backbone:     c.String("backbone"), NATS: c.String("nats"),
+		Backbone: c.String("backbone"), NATS: c.String("nats"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		PauseMinority: c.Bool("pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
@@ -272,6 +284,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		},
 	}
 	readPageFlags(c, &config)
+	readEventFlags(c, &config)
 	var err error
 	config.Logger, err = newLogger(c)
 	refuse(err)

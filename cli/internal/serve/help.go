@@ -10,7 +10,7 @@ var Help = help.Layout{
 	},
 	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "default-queue-type"},
 	Groups: []help.Group{
-		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "advertise-amqp"}},
+		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "prometheus-per-object", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
 			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "standby", "nats",
@@ -28,7 +28,7 @@ var Help = help.Layout{
 		{Title: "TLS between brokers", Flags: []string{"cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca"}},
 		{Title: "Web page", Flags: []string{"http-path-prefix", "http-session-time", "hsts", "cors-origins", "cors-max-age"}},
 		{Title: "Shovels and federation", Flags: []string{"shovels", "link-tls"}},
-		{Title: "Events and traces", Flags: []string{"event-exchange", "event-vhost", "event-protocol", "otlp-endpoint"}},
+		{Title: "Events and traces", Flags: []string{"event-exchange", "event-vhost", "event-protocol", "otlp-endpoint", "stamp-time", "stamp-broker"}},
 		{Title: "Limits", Flags: []string{
 			"memory-high-watermark", "disk-free-limit", "max-message-size", "max-connections", "consumer-timeout",
 			"default-delivery-limit", "subscriber-limit", "replay-rate", "heartbeat", "channel-max", "frame-max",

@@ -58,6 +58,8 @@ type Channel struct {
 	Details        *[]Consumer       `json:"consumer_details,omitempty"` // omitted in the general lists of channels
 
 	figures.Counters `json:"-"`
+	// Breakdown is set only for Prometheus.
+	Breakdown *figures.Breakdown `json:"-"`
 }
 
 // ConnectionDetails names a channel's connection.

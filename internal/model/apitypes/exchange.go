@@ -11,6 +11,8 @@ type Exchange struct {
 	Arguments    map[string]any `json:"arguments"`
 	Policy       *string        `json:"policy,omitempty"`
 	MessageStats ExchangeStats  `json:"message_stats"`
+	// These counts of this broker's publishes serve only Prometheus.
+	Confirmed, Returned, Dropped uint64 `json:"-"`
 }
 
 // Key returns the exchange's vhost and name.

@@ -37,6 +37,8 @@ type Node struct {
 	// LoginBackendsDown has an entry for each remote service that checks logins, such as LDAP. The entry is true if
 	// the last request to that service has failed.
 	LoginBackendsDown map[string]bool `json:"-"`
+	// LoginAttempts serves only Prometheus.
+	LoginAttempts []LoginAttempts `json:"-"`
 }
 
 // NodeBasics holds fields that RabbitMQ's tools require in a node. BeingDrained means that an operator has told the

@@ -39,6 +39,8 @@ type Queue struct {
 	Bytes           uint64   `json:"message_bytes"`
 	BytesReady      uint64   `json:"message_bytes_ready"`
 	BytesUnacked    uint64   `json:"message_bytes_unacknowledged"`
+	// HeadTimestamp is the property timestamp of the first message, in seconds since 1970. It is nil if there is none.
+	HeadTimestamp *uint64 `json:"head_message_timestamp,omitempty"`
 	*QueueStorage
 	*QueueStream // nil for the other types
 	// Capacity is the fraction of time in which consumers could take more messages. Utilisation is
@@ -98,6 +100,9 @@ func (q *Queue) Backlog() uint64 {
 	}
 	return q.Ready
 }
+
+// HasHead reports whether a leader has just counted a first message in the queue. A stream has none.
+func (q *Queue) HasHead() bool { return !q.Stale && q.QueueStream == nil && !q.Oldest.IsZero() }
 
 // QueueStream describes a stream. First and Next are MirrorMQ extensions.
 type QueueStream struct {

@@ -135,3 +135,16 @@ type Budget struct {
 	Name        string
 	Used, Limit int64
 }
+
+// NamedCounters holds a channel's counts for one exchange or queue.
+type NamedCounters struct {
+	Name string
+	Counters
+}
+
+// Breakdown divides a channel's counters by exchange and by queue. Both lists are sorted by name. They are bounded, so
+// their sums may be lower than the channel's.
+type Breakdown struct {
+	Exchanges []NamedCounters // with Publish, Confirm and the two counts of unroutable messages
+	Queues    []NamedCounters // with the other counts
+}

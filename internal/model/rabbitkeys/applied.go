@@ -24,6 +24,8 @@ var applied = []Row{
 		Note:     "`--prometheus`, `--prometheus-tls`",
 		Security: true,
 	},
+	{keys: "prometheus.return_per_object_metrics", Note: "`--prometheus-per-object`"},
+	{keys: "message_interceptors.incoming.set_header_{timestamp,routing_node}.overwrite@3.13", Note: "`--stamp-time`, `--stamp-broker`"},
 	{keys: "proxy_protocol {mqtt,stomp,web_mqtt,web_stomp}.proxy_protocol", Note: "`--proxy-from`", Security: true},
 
 	// TLS

@@ -246,8 +246,8 @@ var missing = []Row{
 	{keys: "quorum_queue.initial_cluster_size", Note: "set the number of replicas with --copies"},
 	{keys: "consumer_disconnected_timeout@4.3", Note: "set --unacked-grace"},
 	{
-		keys: "message_interceptors.*.*.* message_interceptors.incoming.*.overwrite@3.13",
-		Note: "the broker adds neither a timestamp nor its name to a message",
+		keys: "message_interceptors.*.*.*",
+		Note: "only the incoming interceptors set_header_timestamp and set_header_routing_node work",
 	},
 	{
 		keys: "mqtt.disconnect_on_unauthorized",
@@ -337,7 +337,6 @@ var missing = []Row{
 		keys: "management.http_log_dir http_dispatch.access_log_dir@4.3",
 		Note: "there is no log of HTTP requests; the history of changes names who has changed what",
 	},
-	{keys: "prometheus.return_per_object_metrics", same: "false", Note: "use /metrics/per-object"},
 	{keys: "prometheus.path", same: "/metrics", Note: "metrics are served at /metrics"},
 	{
 		others: "management.enable_uaa",

@@ -52,19 +52,24 @@ func (s *nodeHandlers) nodes(w http.ResponseWriter, r *http.Request, _ []string)
 	})
 }
 
+// node also finds a broker under rabbit@NAME, because Nagios's checks build that name from the host's.
 func (s *nodeHandlers) node(w http.ResponseWriter, r *http.Request, args []string) {
+	name := args[0]
+	if !s.isMember(name) {
+		name = strings.TrimPrefix(name, "rabbit@")
+	}
 	node := s.source.Node()
-	if args[0] == node.Name {
+	if name == node.Name {
 		writeObject(w, r, s.nodeView(&node))
 		return
 	}
 	brokers := s.brokers()
-	i := slices.IndexFunc(brokers, func(b apitypes.Broker) bool { return b.Name == args[0] })
+	i := slices.IndexFunc(brokers, func(b apitypes.Broker) bool { return b.Name == name })
 	if i < 0 {
 		notFound(w)
 		return
 	}
-	if !s.peers.forwardedTo(w, r, args[0]) {
+	if !s.peers.forwardedTo(w, r, name) {
 		writeObject(w, r, newPeerView(&brokers[i]))
 	}
 }

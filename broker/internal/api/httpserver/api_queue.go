@@ -26,6 +26,7 @@ type queueSource interface {
 	Holders(vhost, queue string) []apitypes.Holder
 	BindingsTo(vhost, destination string, toExchange bool) []apitypes.Binding
 	QueueNames() []apitypes.QueueName
+	AddHeadTimestamps([]apitypes.Queue)
 }
 
 func queueName(q *apitypes.Queue) string { return q.Name }
@@ -40,6 +41,7 @@ func (s *queueHandlers) queues(w http.ResponseWriter, r *http.Request, args []st
 	list := filter(s.source.Queues(), func(q *apitypes.Queue) bool { return in(q.Vhost) })
 	base.Sort(list, compareQueues)
 	if view, ok := s.queueViewer(w, r, shownOf(r, list)); ok {
+		s.addHeadTimestamps(w, r, list)
 		writeList(w, r, list, queueName, view)
 	}
 }
@@ -73,7 +75,11 @@ func (s *queueHandlers) queue(w http.ResponseWriter, r *http.Request, args []str
 		writeFailure(w, err)
 		return
 	}
-	v := s.queueView(&q, windowsOf(r))
+	one := []apitypes.Queue{q}
+	if r.Context().Value(askedKey{}) == nil { // Another broker asks only for the consumers.
+		s.addHeadTimestamps(w, r, one)
+	}
+	v := s.queueView(&one[0], windowsOf(r))
 	list, holders := views(consumers, consumerView), notNil(s.source.Holders(args[0], args[1]))
 	if q.Consumers > len(list) || q.Unacked > 0 {
 		for _, a := range s.peers.askOthers(w, r, pathOf(r)) {
@@ -91,6 +97,62 @@ func (s *queueHandlers) queue(w http.ResponseWriter, r *http.Request, args []str
 		v.AttentionDetails = &found
 	}
 	writeObject(w, r, withSoleConsumer(v, list))
+}
+
+// headsPath is the path at which a broker tells the others the timestamps of its queues' first messages.
+const headsPath = "queue-heads"
+
+// maxHeadsQuestion limits the names in a request for that path, in bytes.
+const maxHeadsQuestion = 64 << 20
+
+// addHeadTimestamps sets HeadTimestamp, unless the request's columns leave it out. It asks each queue's leader.
+func (s *queueHandlers) addHeadTimestamps(w http.ResponseWriter, r *http.Request, queues []apitypes.Queue) {
+	wanted := columnsOf(r)
+	if _, isNamed := wanted["head_message_timestamp"]; wanted != nil && !isNamed {
+		return
+	}
+	s.source.AddHeadTimestamps(queues)
+	byLeader := make(map[string][]*apitypes.Queue)
+	for i := range queues {
+		if q := &queues[i]; q.Node != s.self() && q.HasHead() {
+			byLeader[q.Node] = append(byLeader[q.Node], q)
+		}
+	}
+	for leader, led := range base.InKeyOrder(byLeader) {
+		var names []apitypes.QueueName
+		for _, q := range led {
+			names = append(names, q.Key())
+		}
+		for _, a := range s.peers.ask(w, r, inquiry{method: http.MethodPost, path: headsPath, to: []string{leader}, body: marshal(names)}) {
+			var timestamps []*uint64
+			if !a.decode(&timestamps) || len(timestamps) != len(led) { // Release 0.6.0 lacks the path.
+				continue
+			}
+			for i, q := range led {
+				q.HeadTimestamp = timestamps[i]
+			}
+		}
+	}
+}
+
+// tellHeads answers a list of queues' names with a timestamp or null for each. Only brokers can ask, and they have
+// checked that their user may see the queues.
+func (s *queueHandlers) tellHeads(w http.ResponseWriter, r *http.Request, _ []string) {
+	var names []apitypes.QueueName
+	if !decodeUpTo(w, r, maxHeadsQuestion, &names) {
+		return
+	}
+	queues := s.source.Describe(names)
+	s.source.AddHeadTimestamps(queues)
+	byName := make(map[apitypes.QueueName]*uint64)
+	for i := range queues {
+		byName[queues[i].Key()] = queues[i].HeadTimestamp
+	}
+	timestamps := make([]*uint64, len(names))
+	for i, name := range names {
+		timestamps[i] = byName[name]
+	}
+	writeJSON(w, timestamps)
 }
 
 // detailedQueue has the fields that only a queue's consumers can tell. Lists of queues lack them, because

@@ -117,6 +117,9 @@ func (f *fakeSource) BindingsTo(vhost, destination string, toExchange bool) []ap
 func (f *fakeSource) Channels() []apitypes.Channel   { return slices.Clone(f.channelList) }
 func (f *fakeSource) Consumers() []apitypes.Consumer { return slices.Clone(f.consumers) }
 
+func (f *fakeSource) BrokenDownChannels() []apitypes.Channel { return f.Channels() }
+func (f *fakeSource) AddHeadTimestamps([]apitypes.Queue)     {}
+
 func (f *fakeSource) Totals([]apitypes.Queue) figures.Totals {
 	f.Lock()
 	defer f.Unlock()

@@ -33,6 +33,10 @@ func (s *Server) openProbe(r *http.Request) handler {
 		}
 	case apiPrefix + "health/checks/is-in-service", apiPrefix + "health/checks/ready-to-serve-clients":
 		return func(w http.ResponseWriter, _ *http.Request, _ []string) { writeCheck(w, s.healthAPI.checkReady(nil)) }
+	case apiPrefix + "health/checks/below-node-connection-limit":
+		return func(w http.ResponseWriter, _ *http.Request, _ []string) {
+			writeCheck(w, s.healthAPI.checkConnections(nil))
+		}
 	case apiPrefix + "version":
 		return s.nodeAPI.version
 	}

@@ -27,7 +27,7 @@ func TestTheStartupProbeNeedsNoLoginAndIgnoresAbsentMembers(t *testing.T) {
 
 func TestALoadBalancersCookieDoesNotCloseAnOpenProbe(t *testing.T) {
 	s := newServer(newFake())
-	for _, path := range []string{"health/checks/is-in-service", "health/checks/ready-to-serve-clients", "version"} {
+	for _, path := range []string{"health/checks/is-in-service", "health/checks/ready-to-serve-clients", "health/checks/below-node-connection-limit", "version"} {
 		probe := httptest.NewRequest("GET", apiPrefix+path, nil)
 		probe.Header.Set("Cookie", "SERVERID=b1")
 		expectStatus(t, path, serve(s, probe), 200)

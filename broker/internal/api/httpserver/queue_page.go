@@ -69,6 +69,7 @@ func (s *queueHandlers) writeQueuePage(w http.ResponseWriter, r *http.Request, i
 		slices.Reverse(filtered)
 	}
 	items := s.source.Describe(filtered[first:last])
+	s.addHeadTimestamps(w, r, items)
 	wanted.write(w, narrowedViews(r, items, view), len(items), len(filtered), all)
 	return true
 }
@@ -83,7 +84,9 @@ func (s *queueHandlers) writeManyQueues(w http.ResponseWriter, r *http.Request, 
 	names = slices.DeleteFunc(slices.Clone(names), func(q apitypes.QueueName) bool { return !in(q.Vhost) })
 	parts := func(yield func([]apitypes.Queue) bool) {
 		for asked := range slices.Chunk(names, describedAtOnce) {
-			for part := range slices.Chunk(s.source.Describe(asked), listPart) {
+			described := s.source.Describe(asked)
+			s.addHeadTimestamps(w, r, described)
+			for part := range slices.Chunk(described, listPart) {
 				if !yield(part) {
 					return
 				}

@@ -33,8 +33,8 @@ type Config struct {
 	// Metrics is required. The caller creates it, because other components start counting before the
 	// Server exists.
 	Metrics *metrics.Registry
-	// OpenMetrics serves the listeners of ServeMetrics.
-	OpenMetrics http.Handler
+	// PerObjectMetrics is metrics.RabbitMQConfig.PerObject, for the listeners of ServeMetrics.
+	PerObjectMetrics bool
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
@@ -84,7 +84,7 @@ type Server struct {
 	peers    *peers
 	sessions *websession.Sessions
 	http     *http.Server
-	open     *http.Server // serves Config.OpenMetrics, without a login
+	open     *http.Server // serves the metrics under RabbitMQ's names, without a login
 	sockets  sockets
 	asked    *router // serves requests from other brokers
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
@@ -106,11 +106,15 @@ func New(c Config) *Server {
 	s.sampler = sampling.New(sampling.Config{Source: c.Source, AskReports: s.summaryAPI.askReports, Interval: c.SampleInterval})
 	s.sessions = s.newSessions()
 	s.asked = newRouter(func() []route {
-		return append(s.routes(false), route{reportPath, administrating, onGet(s.summaryAPI.clientReport)})
+		return append(s.routes(false),
+			route{reportPath, administrating, onGet(s.summaryAPI.clientReport)},
+			route{headsPath, managing, onPost(s.queueAPI.tellHeads)})
 	})
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
-	s.open = s.newHTTP(s.limiters.reads.limitHTTP(c.OpenMetrics))
+	s.open = s.newHTTP(s.limiters.reads.limitHTTP(metrics.RabbitMQHandler(metrics.RabbitMQConfig{
+		Source: c.Source, Version: c.Version, PerObject: c.PerObjectMetrics, Derive: s.queueAPI.addDerived,
+	})))
 	s.http.RegisterOnShutdown(s.backupAPI.streams.stop)
 	return s
 }
@@ -195,7 +199,7 @@ func (s *Server) Start(listeners ...net.Listener) {
 // not been called.
 func (s *Server) Serve(l net.Listener) { s.serve(s.http, l) }
 
-// ServeMetrics is like Serve, but serves Config.OpenMetrics without authentication.
+// ServeMetrics is like Serve, but serves the metrics under RabbitMQ's names, without authentication.
 func (s *Server) ServeMetrics(l net.Listener) { s.serve(s.open, l) }
 
 func (s *Server) serve(server *http.Server, l net.Listener) {

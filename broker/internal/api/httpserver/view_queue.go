@@ -44,6 +44,14 @@ func (s *queueHandlers) queueView(q *apitypes.Queue, w sampling.Windows) apitype
 	return v
 }
 
+// addDerived gives the metrics the same storage and capacity as queueView gives the API.
+func (s *queueHandlers) addDerived(q *apitypes.Queue) {
+	r := s.sampler.Queue(q, sampling.Windows{})
+	q.Messages = q.Ready + q.Unacked + q.Delayed
+	q.QueueStorage = storageOf(q)
+	q.Capacity = r.Capacity(q)
+}
+
 // messageMemory is the approximate memory overhead of a message, in bytes; see package queue.
 const messageMemory = 28
 

@@ -21,6 +21,7 @@ const (
 	memory                   // /metrics/memory-breakdown
 	identity                 // all endpoints; dashboards use these metrics to identify the broker and cluster
 	erlang                   // all endpoints, with the prefix "erlang_vm_"
+	process                  // all endpoints, with the prefix "process_"
 )
 
 // metric defines one metric of a family.

@@ -10,18 +10,32 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// RabbitMQHandler serves a broker's metrics under RabbitMQ's names. version is MirrorMQ's version.
-func RabbitMQHandler(source Source, version string) http.Handler {
+// RabbitMQConfig configures RabbitMQHandler.
+type RabbitMQConfig struct {
+	Source  Source
+	Version string // MirrorMQ's
+	// PerObject makes /metrics serve the same as /metrics/per-object.
+	PerObject bool
+	// Derive sets a queue's Capacity and QueueStorage.
+	Derive func(*apitypes.Queue)
+}
+
+// aggregated is the endpoint that combines the series of all objects.
+const aggregated = "aggregated"
+
+// RabbitMQHandler serves a broker's metrics under RabbitMQ's names.
+func RabbitMQHandler(c RabbitMQConfig) http.Handler {
 	mux := http.NewServeMux()
 	// The map prefixes gives the prefix of the metric names for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
-		prefixes[identity], prefixes[erlang] = "rabbitmq_", "erlang_vm_"
+		prefixes[identity], prefixes[erlang], prefixes[process] = "rabbitmq_", "erlang_vm_", "process_"
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
-			s := newSnapshot(source, version, r.URL.Query()["vhost"])
-			s.endpoint = endpoint
+			s := newSnapshot(c.Source, c.Version, r.URL.Query()["vhost"])
+			s.forRabbitMQ(endpoint, c.Derive)
 			registry := prometheus.NewRegistry()
 			registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
 			// The dashboards' queries write histogram bounds in the OpenMetrics format, so enable that format.
@@ -29,7 +43,12 @@ func RabbitMQHandler(source Source, version string) http.Handler {
 		})
 	}
 	usual := map[scope]string{standard: "rabbitmq_", brokerWide: "rabbitmq_", perProtocol: "rabbitmq_"}
-	serve("/metrics", "aggregated", usual)
+	main := aggregated
+	if c.PerObject {
+		main = "per-object"
+	}
+	serve("/metrics", main, usual)
+	serve("/metrics/{$}", main, usual)
 	serve("/metrics/per-object", "per-object", usual)
 	serve("/metrics/detailed", "detailed", map[scope]string{standard: "rabbitmq_detailed_", clusterWide: "rabbitmq_cluster_"})
 	serve("/metrics/memory-breakdown", "memory-breakdown", map[scope]string{memory: "rabbitmq_"})
@@ -62,7 +81,10 @@ func collectRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefixes map[sco
 
 func (f *family) sendAsRabbitMQ(out chan<- prometheus.Metric, s *snapshot, prefix string, labels prometheus.Labels) {
 	for _, row := range f.metrics {
-		if s.endpoint == "aggregated" && row.aggregate != nil {
+		if s.endpoint == aggregated && row.isOnlyPerObject {
+			continue
+		}
+		if s.endpoint == aggregated && row.aggregate != nil {
 			row.reading = one(row.aggregate)
 		}
 		for name := range strings.FieldsSeq(row.rabbitMQ) {

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -36,6 +37,8 @@ type reading struct {
 	// aggregate, if set, returns a single value that replaces all the series at the RabbitMQ-compatible
 	// endpoint /metrics.
 	aggregate func(*snapshot) float64
+	// isOnlyPerObject leaves the metric out at that endpoint.
+	isOnlyPerObject bool
 }
 
 type addSeries func(value float64, labels ...string)
@@ -65,6 +68,8 @@ type objects[T any] struct {
 	list   func(*snapshot) []T
 	values func(*T) []string // returns an object's label values
 	skip   func(*T) bool     // may be nil
+	// mayRepeat is set if two objects can have the same labels, as the two connections of a local shovel do.
+	mayRepeat bool
 }
 
 func (o objects[T]) without(skip func(*T) bool) objects[T] {
@@ -83,11 +88,12 @@ var (
 	}
 	channels = objects[channel]{
 		labels: []string{"channel"}, list: func(s *snapshot) []channel { return s.channels() },
-		values: func(c *channel) []string { return []string{c.Name} },
+		values: func(c *channel) []string { return []string{label(c.Name)} }, mayRepeat: true,
 	}
 	connections = objects[connection]{
-		labels: []string{"connection"}, list: func(s *snapshot) []connection { return s.connections() },
-		values: func(c *connection) []string { return []string{c.Name} },
+		// RabbitMQ calls the label of a connection "channel" too.
+		labels: []string{"connection", "channel"}, list: func(s *snapshot) []connection { return s.connections() },
+		values: func(c *connection) []string { return []string{label(c.Name), label(c.Name)} }, mayRepeat: true,
 	}
 	groups = objects[group]{
 		labels: []string{"group"}, list: func(s *snapshot) []group { return s.groups() },
@@ -103,6 +109,11 @@ var (
 		skip: func(b *apitypes.Broker) bool { return !b.Running || b.State == string(memberlist.Standby) },
 	}
 	unwellBrokers = judgedBrokers.without(func(b *apitypes.Broker) bool { return b.Health == nil })
+
+	logins = objects[apitypes.LoginAttempts]{
+		labels: []string{"protocol"}, list: func(s *snapshot) []apitypes.LoginAttempts { return s.node().LoginAttempts },
+		values: func(a *apitypes.LoginAttempts) []string { return []string{a.Protocol} },
+	}
 
 	allLinks = objects[link]{list: func(s *snapshot) []link { return s.links() }, values: func(*link) []string { return nil }}
 	links    = objects[link]{
@@ -126,13 +137,23 @@ var (
 	keyedQueues = queues.without(func(q *queue) bool { return q.Arguments["x-group-header"] == nil })
 	// deadLetteringQueues lists the queues that have delivered dead letters.
 	deadLetteringQueues = queues.without(func(q *queue) bool { return q.Stale || q.DeadLettered == 0 })
+	// stampedQueues lists the queues whose first message has a timestamp.
+	stampedQueues = objects[queue]{
+		labels: queues.labels, values: queues.values, list: func(s *snapshot) []queue { return s.queuesWithHeads() },
+		skip: func(q *queue) bool { return q.HeadTimestamp == nil },
+	}
+	// typedQueues adds the labels of RabbitMQ's queue_info.
+	typedQueues = objects[queue]{
+		labels: []string{"vhost", "queue", "queue_type", "membership"}, list: queues.list,
+		values: func(q *queue) []string { return append(queues.values(q), queueModule(q.Type), "leader") },
+	}
 	// delayingQueues lists the queues that have delayed messages.
 	delayingQueues = queues.without(func(q *queue) bool { return q.Delayed == 0 })
 )
 
 // each returns a reading with one series per object. The aggregate is the sum of the series.
 func each[T any, N number](of objects[T], get func(*T) N) reading {
-	return labelled(func(s *snapshot, add addSeries) {
+	r := labelled(func(s *snapshot, add addSeries) {
 		list := of.list(s)
 		for i := range list {
 			if of.skip == nil || !of.skip(&list[i]) {
@@ -140,6 +161,24 @@ func each[T any, N number](of objects[T], get func(*T) N) reading {
 			}
 		}
 	}, of.labels...).aggregatedBy(func(a, b float64) float64 { return a + b })
+	if of.mayRepeat {
+		return r.summingRepeats()
+	}
+	return r
+}
+
+// summingRepeats adds up the series that have the same labels. Prometheus would refuse the whole scrape for them.
+func (r reading) summingRepeats() reading {
+	single := r.series
+	r.series = func(s *snapshot, add addSeries) {
+		const separator = "\xff" // No label has it, because labels are UTF-8.
+		sums := make(map[string]float64)
+		single(s, func(value float64, labels ...string) { sums[strings.Join(labels, separator)] += value })
+		for labels, sum := range sums {
+			add(sum, strings.Split(labels, separator)...)
+		}
+	}
+	return r
 }
 
 func (r reading) aggregatedBy(combine func(a, b float64) float64) reading {
@@ -157,13 +196,84 @@ func (r reading) withTotal(get func(totals) uint64) reading {
 	return r
 }
 
+// neverAggregated keeps a reading's labels at every endpoint.
+func (r reading) neverAggregated() reading {
+	r.aggregate = nil
+	return r
+}
+
+// onlyPerObject marks a reading whose series have no meaningful aggregate.
+func (r reading) onlyPerObject() reading {
+	r.isOnlyPerObject = true
+	return r
+}
+
 // count returns a reading of the number of objects that match.
 func count[T any](of objects[T], match func(*T) bool) reading {
 	return one(each(of, func(object *T) float64 { return boolean(match(object)) }).aggregate)
 }
 
-func channelCounter(get func(*counters) uint64) reading {
-	return each(channels, func(c *channel) uint64 { return get(&c.Counters) }).withTotal(func(t totals) uint64 { return get(&t.Counters) })
+// byExchange returns a reading with a series for each channel and exchange.
+func byExchange(get func(*counters) uint64) reading {
+	return channelCounter("exchange", func(b *figures.Breakdown) []figures.NamedCounters { return b.Exchanges }, get)
+}
+
+// byQueue is like byExchange, for queues.
+func byQueue(get func(*counters) uint64) reading {
+	return channelCounter("queue", func(b *figures.Breakdown) []figures.NamedCounters { return b.Queues }, get)
+}
+
+// channelCounter returns a reading with a series for each part of a channel. The counts outside the parts have a series
+// without vhost and name, so that a sum by channel is always the channel's count.
+func channelCounter(kind string, parts func(*figures.Breakdown) []figures.NamedCounters, get func(*counters) uint64) reading {
+	series := func(s *snapshot, add addSeries) {
+		for _, c := range s.channels() {
+			rest, named := get(&c.Counters), parts(cmp.Or(c.Breakdown, &figures.Breakdown{}))
+			for i := range named {
+				n := get(&named[i].Counters)
+				add(float64(n), label(c.Name), label(c.Vhost), label(named[i].Name))
+				rest -= n
+			}
+			if rest > 0 || len(named) == 0 {
+				add(float64(rest), label(c.Name), "", "")
+			}
+		}
+	}
+	return labelled(series, "channel", "vhost", kind).summingRepeats().withTotal(func(t totals) uint64 { return get(&t.Counters) })
+}
+
+func exchangeCounter(get func(*exchange) uint64, sum func(totals) uint64) reading {
+	return each(exchanges, get).withTotal(sum)
+}
+
+func queueModule(queueType string) string { return "rabbit_" + queueType + "_queue" }
+
+// linksByState returns a reading of the number of matching links in each state.
+func linksByState(match func(*link) bool, stateOf func(*link) string) reading {
+	return labelled(func(s *snapshot, add addSeries) {
+		counts := make(map[string]int)
+		for _, l := range s.links() {
+			if match(&l) {
+				counts[stateOf(&l)]++
+			}
+		}
+		for state, n := range counts {
+			add(float64(n), state)
+		}
+	}, "status")
+}
+
+func shovelsByState(isStatic bool) reading {
+	return linksByState(func(l *link) bool { return l.Kind == apitypes.LinkShovel && l.Static == isStatic }, func(l *link) string { return l.State })
+}
+
+func federationByState() reading {
+	return linksByState(func(l *link) bool { return l.Kind == apitypes.LinkExchange || l.Kind == apitypes.LinkQueue }, func(l *link) string {
+		if l.Down() {
+			return "error"
+		}
+		return l.State
+	})
 }
 
 func queueCounter(get func(*counters) uint64) reading {

@@ -22,7 +22,7 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 	addOwnMetrics(t, page)
 	page.Add("## RabbitMQ's names")
 	page.Add("The port of `--prometheus` serves these metrics. Its `/metrics` combines the series of queues, exchanges, channels, " +
-		"connections and groups into one, without their labels. `/metrics/per-object` keeps them apart.")
+		"connections and groups into one, without their labels. `/metrics/per-object` keeps them apart, and so does `/metrics` with `--prometheus-per-object`.")
 	addRabbitMQsMetrics(t, page)
 	page.Check(t, "../../../../docs/reference/metrics.md")
 }
@@ -93,7 +93,7 @@ func addRabbitMQsMetrics(t *testing.T, page *reference.Page) {
 		},
 		{"The whole cluster", "Only `/metrics/detailed` serves these. All brokers report the same values.", map[scope]string{clusterWide: "rabbitmq_cluster_"}},
 		{"Memory", "Only `/metrics/memory-breakdown` serves this.", map[scope]string{memory: "rabbitmq_"}},
-		{"Identity and peers", "Every path serves these.", map[scope]string{identity: "rabbitmq_", erlang: "erlang_vm_"}},
+		{"Identity and peers", "Every path serves these.", map[scope]string{identity: "rabbitmq_", erlang: "erlang_vm_", process: "process_"}},
 	}
 	listed := map[scope]string{ownOnly: ""}
 	for _, section := range sections {

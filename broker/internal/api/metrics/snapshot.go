@@ -31,6 +31,11 @@ type Source interface {
 	Bindings() []apitypes.Binding // in any order
 	Connections() []apitypes.Connection
 	Channels() []apitypes.Channel
+	// BrokenDownChannels is like Channels, and also sets their Breakdown.
+	BrokenDownChannels() []apitypes.Channel
+	// AddHeadTimestamps sets HeadTimestamp in as many of this broker's queues as it can within half a second. It reads
+	// each new first message once, which may be on disk.
+	AddHeadTimestamps([]apitypes.Queue)
 	// Protocols divides the clients' counts by the protocols' labels. It may omit unused protocols.
 	Protocols() map[string]figures.Protocol
 	// StreamReaders returns this broker's readers, without LagAge. It adds each stored offset of the streams that
@@ -62,6 +67,7 @@ type snapshot struct {
 	readers     func() []reader
 
 	readersWithSeries func() []reader
+	queuesWithHeads   func() []queue   // see forRabbitMQ
 	protocol          figures.Protocol // see snapshot.of
 }
 
@@ -84,6 +90,26 @@ func newSnapshot(source Source, version string, vhosts []string) *snapshot {
 		exchanges: sync.OnceValue(func() []exchange {
 			return slices.DeleteFunc(source.Exchanges(), func(x exchange) bool { return unwanted(x.Vhost) })
 		}),
+	}
+}
+
+// forRabbitMQ adds the data that only RabbitMQ's metrics need.
+func (s *snapshot) forRabbitMQ(endpoint string, derive func(*queue)) {
+	s.endpoint = endpoint
+	counted := s.queues
+	s.queues = sync.OnceValue(func() []queue {
+		list := counted()
+		for i := range list {
+			derive(&list[i])
+		}
+		return list
+	})
+	s.queuesWithHeads = sync.OnceValue(func() []queue {
+		s.source.AddHeadTimestamps(s.queues())
+		return s.queues()
+	})
+	if endpoint != aggregated {
+		s.channels = sync.OnceValue(s.source.BrokenDownChannels)
 	}
 }
 

@@ -97,6 +97,13 @@ func (s *Source) Channels() []apitypes.Channel {
 	return s.messaging.ListChannels()
 }
 
+func (s *Source) BrokenDownChannels() []apitypes.Channel {
+	if !s.hasServer.Load() {
+		return nil
+	}
+	return s.messaging.BreakDownChannels()
+}
+
 func (s *Source) Consumers() []apitypes.Consumer {
 	if !s.hasServer.Load() {
 		return nil

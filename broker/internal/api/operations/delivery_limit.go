@@ -11,14 +11,14 @@ import (
 
 // addDeliveryLimit shows a quorum queue's limit as RabbitMQ 4 does. If nothing sets a limit, it omits the
 // field, as RabbitMQ 3.13 does: NServiceBus refuses "unlimited" from a broker of that version.
-func (s *Source) addDeliveryLimit(shown *apitypes.Queue, q *topology.Queue) {
+func addDeliveryLimit(shown *apitypes.Queue, q *topology.Queue, byDefault int) {
 	if q.Type != "quorum" {
 		return
 	}
 	limit, isSet := amqp.Integer(q.Argument("x-delivery-limit"))
 	switch {
-	case !isSet && s.DefaultDeliveryLimit > 0:
-		shown.DeliveryLimit = s.DefaultDeliveryLimit
+	case !isSet && byDefault > 0:
+		shown.DeliveryLimit = byDefault
 	case !isSet:
 	case limit >= 0:
 		shown.DeliveryLimit = limit

@@ -77,6 +77,30 @@ func (s *Source) addPriorities(records []*topology.Queue, queues []apitypes.Queu
 	}
 }
 
+// AddHeadTimestamps implements metrics.Source.
+func (s *Source) AddHeadTimestamps(queues []apitypes.Queue) {
+	var records []*topology.Queue
+	var indexes []int
+	s.View(func(state *topology.State) {
+		for i := range queues {
+			if q := &queues[i]; q.Node == s.Name && q.HasHead() {
+				if record := state.Queue(q.Vhost, q.Name); record != nil {
+					records, indexes = append(records, record), append(indexes, i)
+				}
+			}
+		}
+	})
+	if len(records) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.Life.Context(), agesTime)
+	defer cancel()
+	timestamps := s.Messages.HeadTimestamps(ctx, records, len(s.QueueNames()))
+	for i, record := range records {
+		queues[indexes[i]].HeadTimestamp = timestamps[record.ID]
+	}
+}
+
 // queueNames caches the sorted queue names for one version of the topology.
 type queueNames struct {
 	version uint64
@@ -173,7 +197,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
 			queues[i].OverflowByPolicy = q.OverflowByPolicy()
 		}
-		s.addDeliveryLimit(&queues[i], q)
+		addDeliveryLimit(&queues[i], q, s.DefaultDeliveryLimit)
 		if q.Owner != "" { // A connection at another broker is shown by its id.
 			queues[i].Owner = &apitypes.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}
 		}

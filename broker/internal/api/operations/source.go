@@ -217,6 +217,7 @@ func (s *Source) Node() apitypes.Node {
 	node.BeingDrained = s.Clients() == apitypes.ClientsStopped
 	if s.isOpen.Load() {
 		node.LoginBackendsDown = s.Logins.BackendsDown()
+		node.LoginAttempts = s.Logins.Attempts()
 	}
 	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
 		node.FilesUsed = len(open)

@@ -151,8 +151,8 @@ func (s *Source) ledStreams(id entry.GroupID, g *queuegroup.Group, of apitypes.Q
 	return messaging.WithoutHiddenQueues(streams)
 }
 
-func (s *Source) findStream(name apitypes.QueueName) *topology.Queue {
-	q := read(s, func(state *topology.State) *topology.Queue { return state.Queue(name.Vhost, name.Name) })
+func findStream(state *topology.State, name apitypes.QueueName) *topology.Queue {
+	q := state.Queue(name.Vhost, name.Name)
 	if q == nil || !q.IsStream() {
 		return nil
 	}
@@ -171,7 +171,7 @@ func (s *Source) lagAge(ctx context.Context, r *apitypes.StreamReader) *int64 {
 	if r.Lag != nil && *r.Lag == 0 {
 		return new(int64)
 	}
-	q := s.findStream(r.Key())
+	q := read(s, func(state *topology.State) *topology.Queue { return findStream(state, r.Key()) })
 	if r.Lag == nil || q == nil || ctx.Err() != nil {
 		return nil
 	}
@@ -209,7 +209,7 @@ func (s *Source) StreamPublishers() []apitypes.StreamPublisher {
 }
 
 func (s *Source) StreamReplica(name apitypes.QueueName) (apitypes.StreamReplica, bool) {
-	q := s.findStream(name)
+	q := read(s, func(state *topology.State) *topology.Queue { return findStream(state, name) })
 	if q == nil || !s.Life.Ready() || s.QueueGroups.Get(q.Group) == nil {
 		return apitypes.StreamReplica{}, false
 	}

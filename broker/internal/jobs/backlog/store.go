@@ -67,6 +67,7 @@ type Config struct {
 type Store struct {
 	Config
 	moving queueLocks
+	heads  knownHeads
 	// These semaphores have one element for each history that is being copied.
 	largeReplays, smallReplays chan struct{}
 }

@@ -12,9 +12,13 @@ import (
 
 // ExchangeCounts holds the counters of one exchange, for this broker's clients.
 type ExchangeCounts struct {
+	Name string // never changes
+
 	In       atomic.Uint64 // published messages
 	Out      atomic.Uint64 // messages that were routed to queues
 	Unrouted atomic.Uint64 // unroutable publishes since package incidents last collected this count
+
+	Confirmed, Returned, Dropped atomic.Uint64 // as Confirm, ReturnUnroutable and DropUnroutable in figures.Counters
 }
 
 type exchangeKey struct{ vhost, name string }
@@ -38,7 +42,7 @@ func (x *countedExchanges) of(m Metadata, vhost, name string) *ExchangeCounts {
 	key := unique.Make(exchangeKey{vhost, name})
 	counts, known := x.counts.Load(key)
 	if !known {
-		if counts, known = x.counts.LoadOrStore(key, new(ExchangeCounts)); !known {
+		if counts, known = x.counts.LoadOrStore(key, &ExchangeCounts{Name: key.Value().name}); !known {
 			x.bound(m, x.size.Add(1))
 		}
 	}
@@ -85,6 +89,7 @@ func (b *Broker) CountExchanges(exchanges []apitypes.Exchange) {
 		x := &exchanges[i]
 		if counts := published[exchangeKey{x.Vhost, x.Name}]; counts != nil {
 			x.MessageStats.PublishIn, x.MessageStats.PublishOut = counts.In.Load(), counts.Out.Load()
+			x.Confirmed, x.Returned, x.Dropped = counts.Confirmed.Load(), counts.Returned.Load(), counts.Dropped.Load()
 		}
 	}
 }

@@ -34,13 +34,10 @@ func TestBrokerAdvertisesTheAddressesThatClientsCanReach(t *testing.T) {
 		{"only the TLS listener is advertised", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-"}, "amqps://10.0.0.1:6"},
 		{"advertising is turned off", flags{AMQP: "0.0.0.0:1", AMQPS: "10.0.0.1:2", AdvertiseAMQP: "-", AdvertiseAMQPS: "-"}, ""},
 	} {
-		s := Set{config: Config{
-			Addresses:     map[Kind]string{AMQP: c.config.AMQP, AMQPS: c.config.AMQPS},
-			AdvertiseAMQP: c.config.AdvertiseAMQP, AdvertiseAMQPS: c.config.AdvertiseAMQPS,
-		}}
-		s.bound.Put(0, listener{Listener: fakeListener{address: net.TCPAddr{Port: 5}}, endpoint: endpoint{kind: AMQP}})
+		s := Set{config: Config{AdvertiseAMQP: c.config.AdvertiseAMQP, AdvertiseAMQPS: c.config.AdvertiseAMQPS}}
+		s.bound.Put(0, listener{Listener: fakeListener{address: net.TCPAddr{Port: 5}}, endpoint: endpoint{kind: AMQP, address: c.config.AMQP}})
 		if c.config.AMQPS != "" {
-			s.bound.Put(1, listener{Listener: fakeListener{address: net.TCPAddr{Port: 6}}, endpoint: endpoint{kind: AMQPS}})
+			s.bound.Put(1, listener{Listener: fakeListener{address: net.TCPAddr{Port: 6}}, endpoint: endpoint{kind: AMQPS, address: c.config.AMQPS}})
 		}
 		urls := s.Advertised(cmp.Or(c.config.Backbone, "b1.example:6222"))
 		if got := strings.Join(urls, " "); got != c.want {
