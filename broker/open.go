@@ -98,6 +98,9 @@ func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
 	c := b.config.backboneConfig(source)
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
 	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
+	if c.NATS != "" {
+		c.Exceptions = membership.NewExceptions(b.config.dataDirectory(), c, func() *membership.Member { return b.member })
+	}
 	endpoint := membership.NewEndpoint(b.config.dataDirectory(), c)
 	endpoint.AsStandby = b.config.Standby
 	return endpoint

@@ -270,4 +270,5 @@ data: /var/lib/mirrormq
 
 # An external NATS cluster that carries the traffic between brokers, if they can't reach one another
 # directly. The cluster-tls-… files then apply to its servers, and the CA alone may be enough.
+# Its user needs the subjects mirrormq.>: see "On your own NATS" under "Security" in the manual.
 #nats: nats://nats.example.com:4222

@@ -12,7 +12,7 @@ import (
 const (
 	answerFollows byte = 1 + iota // the rest is the answer
 	answerPending                 // the request is still being processed
-	answerNone                    // the replying broker has no answer, but another broker may have one
+	answerNone                    // the replying broker has no answer, but another broker may have one; a reason may follow
 	answerFails                   // permanent failure; the rest is the reason
 )
 
@@ -69,11 +69,13 @@ func (b *Backbone) asked(reply string, request []byte) {
 	}
 }
 
+func (b *Backbone) reply(subject string, kind byte, text []byte) {
+	b.conns[Beats].w.control(item{subject: subject, bytes: append([]byte{kind}, text...)})
+}
+
 // answer calls Config.Answer and sends the result. While the call runs, it sends keepalives.
 func (b *Backbone) answer(ctx context.Context, reply string, request []byte) {
-	say := func(kind byte, text []byte) {
-		b.conns[Beats].w.control(item{subject: reply, bytes: append([]byte{kind}, text...)})
-	}
+	say := func(kind byte, text []byte) { b.reply(reply, kind, text) }
 	answer := make(chan []byte, 1)
 	b.answers.running.Go(func() { answer <- b.config.Answer(ctx, request) })
 	works := time.NewTicker(keepaliveInterval)
@@ -115,9 +117,20 @@ func awaitAnswer(ctx context.Context, next func(context.Context) ([]byte, error)
 		case len(b) > 0 && b[0] == answerFollows:
 			return b[1:], nil
 		case len(b) > 0 && b[0] == answerNone:
-			return nil, errors.New("the broker can't answer now")
+			return nil, reasonOf(b[1:])
 		case len(b) > 0 && b[0] == answerFails:
-			return nil, refusal{errors.New(string(b[1:]))}
+			return nil, refusal{reasonOf(b[1:])}
 		}
 	}
+}
+
+// reasonOf returns the error for the text of a reply without an answer.
+func reasonOf(text []byte) error {
+	switch string(text) {
+	case "":
+		return errors.New("the broker can't answer now")
+	case errOtherSecret.Error():
+		return errOtherSecret
+	}
+	return errors.New(string(text))
 }

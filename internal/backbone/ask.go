@@ -41,8 +41,8 @@ func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 //
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
 // before it answers, Ask tries another, so a request may be processed more than once. If several
-// clusters share an external NATS, any of them may get the request, so the request should say which
-// cluster it is for. Errors wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give
+// clusters share an external NATS and a secret, any of them may get the request, so the request should say
+// which cluster it is for. Errors wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give
 // the reason for each address.
 func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
 	c = c.withDefaults()

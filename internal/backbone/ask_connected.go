@@ -79,11 +79,12 @@ type inbox interface {
 
 // natsInbox is the inbox for the embedded server and for external ones.
 type natsInbox struct {
+	config  *Config
 	nc      *nats.Conn
 	replies *nats.Subscription
 }
 
-func openNATSInbox(url, subject string, options ...nats.Option) (inbox, error) {
+func openNATSInbox(c *Config, url, subject string, options ...nats.Option) (inbox, error) {
 	nc, err := nats.Connect(url, append(options, nats.Timeout(reachTime), nats.NoReconnect(), nats.SyncQueueLen(maxReplies))...)
 	if err != nil {
 		return nil, err
@@ -93,10 +94,13 @@ func openNATSInbox(url, subject string, options ...nats.Option) (inbox, error) {
 		nc.Close()
 		return nil, err
 	}
-	return natsInbox{nc, replies}, nil
+	return natsInbox{c, nc, replies}, nil
 }
 
 func (i natsInbox) request(subject string, request []byte) error {
+	if i.config.NATS != "" {
+		return i.config.publishProved(i.nc, subject, i.replies.Subject, request)
+	}
 	return i.nc.PublishRequest(subject, i.replies.Subject, request)
 }
 

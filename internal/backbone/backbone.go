@@ -32,6 +32,7 @@ type Backbone struct {
 	conns    [classes]*conn
 	members  *membership
 	detours  detours
+	gate     gate                      // only for external NATS
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the peer's epoch if the peer hears this broker, else 0
 	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a lane to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead lane, else 0
@@ -105,6 +106,7 @@ func newBackbone(config Config) *Backbone {
 	b.self = r.numbers[config.Name]
 	b.subjects = newSubjects(config.Cluster, config.Founders, b.self, b.epoch)
 	b.members = newMembership(b)
+	b.gate.denials.Interval = time.Minute
 	for c := range b.conns {
 		b.conns[c] = newConn(b, Class(c))
 	}

@@ -40,11 +40,13 @@ type Config struct {
 	// Cluster names the cluster: letters, digits, '-' and '_'. Default "mirrormq".
 	Cluster string
 	// Secret is shared by the brokers; the password of the routes is derived from it.
-	// Without TLS, an eavesdropper on a route can reuse that password.
+	// Without TLS, an eavesdropper on a route can reuse that password. On external NATS, see gate.go.
 	Secret string
 	// NextSecret returns a second secret that other brokers may log in with, or "". It is called at
 	// each login. Default: none.
 	NextSecret func() string
+	// Exceptions decides which brokers on external NATS need not prove a secret. Default: all must.
+	Exceptions Exceptions
 	// TLS supplies the certificates for mutual TLS on the routes or, if NATS is set, for the external
 	// servers. Default: no TLS.
 	TLS *certificates.Source
@@ -140,6 +142,9 @@ func (c Config) withDefaults() Config {
 	c.Silence = cmp.Or(c.Silence, time.Second)
 	if c.OnStranger == nil {
 		c.OnStranger = func() {}
+	}
+	if c.Exceptions == nil {
+		c.Exceptions = noExceptions{}
 	}
 	if c.Beat == nil {
 		c.Beat = func() []byte { return nil }

@@ -75,7 +75,8 @@
 //
 // The third broker subscribes to mirrormq.CLUSTER.HASH.CLASS.*.*.1. So one publish reaches any set
 // of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
-// hear each other, so they can't confuse their brokers.
+// hear each other, so they can't confuse their brokers. On external NATS, the secret keeps apart clusters
+// with the same founders (gate.go).
 //
 // Brokers that joined later have separate subjects. Such a subject has one token for each slot, from
 // the first slot after the founders up to the slot of the last recipient:

@@ -26,7 +26,7 @@ func (embeddedCarrier) ask(ctx context.Context, c Config, addresses []string, re
 func (embeddedCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
 	e := embeddedOf(b)
 	user := e.users[Beats]
-	return openNATSInbox("", subject, nats.InProcessServer(e.Server), nats.UserInfo(user.Username, user.Password))
+	return openNATSInbox(&b.config, "", subject, nats.InProcessServer(e.Server), nats.UserInfo(user.Username, user.Password))
 }
 
 // embedded is the NATS server in this process, with the NATS users for this broker's own connections.

@@ -202,7 +202,7 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 		}
 	})
 	c.late("b3", "b4")
-	config := Config{Name: "b3", NATS: c.configs["b3"].NATS}
+	config := Config{Name: "b3", NATS: c.configs["b3"].NATS, Secret: "test"}
 	c.wantRetry(config, nil, "no broker there")
 	c.start("b1")
 	c.start("b2")

@@ -25,6 +25,8 @@ const (
 	kindKnock
 )
 
+func (k kind) holdsHello() bool { return k == kindHello || k == kindBeat }
+
 // The flags of a hello.
 const (
 	flagDirect = 1 << iota

@@ -23,12 +23,14 @@ func (externalCarrier) ask(ctx context.Context, c Config, _ []string, request []
 }
 
 func (externalCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
-	return openNATSInbox(b.config.NATS, subject, append(b.config.remoteTLS(), nats.Name("mirrormq "+b.config.Name+" looks for its cluster"))...)
+	return openNATSInbox(&b.config, b.config.NATS, subject, append(b.config.remoteTLS(),
+		nats.Name("mirrormq "+b.config.Name+" looks for its cluster"), nats.ErrorHandler(b.conns[Beats].failedExternal))...)
 }
 
 // remote is one traffic class's connection to the external NATS servers.
 type remote struct {
-	nc *nats.Conn
+	nc     *nats.Conn
+	config *Config
 }
 
 // newRemote connects, and subscribes to this broker's messages and to NATS's "no responders" replies.
@@ -44,7 +46,7 @@ func newRemote(c *conn) (*remote, error) {
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { c.disconnected(err) }),
 		nats.ReconnectErrHandler(unreachable(config.Logger, c.class)),
 		nats.ConnectHandler(c.connected), nats.ReconnectHandler(c.connected),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { c.failed(err) }),
+		nats.ErrorHandler(c.failedExternal),
 		nats.RetryOnFailedConnect(true), nats.Timeout(time.Second),
 		nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2),
 	}
@@ -57,7 +59,7 @@ func newRemote(c *conn) (*remote, error) {
 		nc.Close()
 		return nil, err
 	}
-	return &remote{nc}, nil
+	return &remote{nc, &c.b.config}, nil
 }
 
 // remoteTLS returns options that verify the external servers and present this broker's certificate.
@@ -87,7 +89,7 @@ func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
 
 func (c *conn) subscribe(nc *nats.Conn) error {
 	config := c.b.config
-	sub, err := nc.Subscribe(c.b.ownSubject(c.class), func(m *nats.Msg) { c.receive(m.Data) })
+	sub, err := nc.Subscribe(c.b.ownSubject(c.class), func(m *nats.Msg) { c.receiveExternal(nc, m) })
 	if err != nil {
 		return err
 	}
@@ -98,7 +100,7 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 		return err
 	}
 	if c.takesRequests() {
-		if _, err := nc.QueueSubscribe(askSubject(config.Cluster), "brokers", func(m *nats.Msg) { c.b.asked(m.Reply, m.Data) }); err != nil {
+		if _, err := nc.QueueSubscribe(askSubject(config.Cluster), "brokers", func(m *nats.Msg) { c.b.askedExternal(nc, m) }); err != nil {
 			return err
 		}
 	}
@@ -117,11 +119,26 @@ func (c *conn) connected(nc *nats.Conn) {
 	}
 }
 
-func (r *remote) publish(i item) error {
-	if i.reply != "" {
-		return r.nc.PublishRequest(i.subject, i.reply, i.bytes)
+// deniedSubjects tells the operator what to do about a violation of NATS's permissions.
+const deniedSubjects = "NATS denies this broker its subjects: allow its user to publish and subscribe to mirrormq.>"
+
+// failedExternal is like conn.failed. But each frame violates the same permission, so it logs that only once a minute.
+func (c *conn) failedExternal(_ *nats.Conn, _ *nats.Subscription, err error) {
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		c.failed(err)
+		return
 	}
-	return r.nc.Publish(i.subject, i.bytes)
+	c.b.gate.denials.Do(func() { c.b.config.Logger.Error(deniedSubjects, "err", err) })
+}
+
+func (r *remote) publish(i item) error {
+	switch {
+	case i.reply == "":
+		return r.nc.Publish(i.subject, i.bytes)
+	case kind(i.bytes[0]).holdsHello():
+		return r.config.publishProved(r.nc, i.subject, i.reply, i.bytes)
+	}
+	return r.nc.PublishRequest(i.subject, i.reply, i.bytes)
 }
 
 // flush does nothing. nats.go flushes on a goroutine of its own, and calling its Flush method would

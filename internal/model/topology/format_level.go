@@ -107,6 +107,8 @@ import (
 //	    the deletion of a locked guest that is the last administrator
 //	    the report on a broker's health in hellos (health.ReportLevel), and the reason elect.Sick
 //	    a standby's cut that needs later entries (entry.Cut.Needs)
+//	    the refusal of brokers that prove no secret on external NATS, and the file of those that have proved it
+//	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoint 13
 const FormatLevel = 7
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -134,6 +136,9 @@ const CountedRepairsLevel = 7
 // MovingCutLevel is the format level from which no leader stands still for a cut. The cut then needs later entries,
 // which a standby of an older release would drop.
 const MovingCutLevel = 7
+
+// ProvedSecretLevel is the format level from which every member sends a proof of its secret on external NATS.
+const ProvedSecretLevel = 7
 
 // NoGuestLevel is the format level from which AppendDeleteUser deletes a locked guest even if it is the last
 // administrator. See users.LockedGuest.

@@ -104,5 +104,5 @@ func KeepPromoted(data Directory, m *memberlist.Members) error { return WriteMem
 
 // MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.
 func MemberFiles() []string {
-	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile}
+	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile, provedFile}
 }

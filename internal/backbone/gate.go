@@ -1,0 +1,189 @@
+package backbone
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"golang.org/x/time/rate"
+)
+
+// The cluster secret on external NATS. Those servers know nothing of it, and clusters whose founders have the same
+// names share their subjects. So each hello and each request carries a proof: a NATS header with an HMAC of the
+// message, for each of the sender's secrets. Releases up to 0.6.0 neither send nor read the header.
+//
+// The gate drops the hellos of outsiders, whose proof is wrong or missing. All other frames need no proof of their own,
+// because the gate passes only those with the epoch of an admitted hello.
+//
+// The gate keeps clusters apart. It doesn't stop an attacker who may use the subjects, and can thus copy an epoch.
+
+// proofHeader names the NATS header with the proofs.
+const proofHeader = "Mirrormq-Proof"
+
+// errOtherSecret's text is the reason in a reply to an outsider's request.
+var errOtherSecret = errors.New("the cluster has another secret, or this broker's release is too old to prove the secret")
+
+// Exceptions decides which outsiders a broker on external NATS still talks to. Its methods are called on the goroutines
+// that receive hellos and requests.
+type Exceptions interface {
+	// AdmitsOldReleases reports whether a broker that sends no proof may belong to the cluster.
+	AdmitsOldReleases() bool
+	// IsExempt reports whether a peer with this incarnation stays a member although its secret differs.
+	IsExempt(peer string, incarnation uint64) bool
+	// NoteProof is called for each hello of a peer that has the secret.
+	NoteProof(peer string)
+	// JudgeRequest decides about an outsider's request.
+	JudgeRequest(request []byte) Verdict
+}
+
+// Verdict says what becomes of an outsider's request.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Decline Verdict = iota // the request may be for another cluster
+	Refuse                 // the request is for this cluster
+	Serve                  // Config.Answer gets the request
+)
+
+// noExceptions is the default of Config.Exceptions.
+type noExceptions struct{}
+
+func (noExceptions) AdmitsOldReleases() bool      { return false }
+func (noExceptions) IsExempt(string, uint64) bool { return false }
+func (noExceptions) NoteProof(string)             {}
+func (noExceptions) JudgeRequest([]byte) Verdict  { return Refuse }
+
+// proofs returns a message's proof for each secret that this broker accepts.
+func (c *Config) proofs(message []byte) []string {
+	prove := func(secret string) string {
+		mac := hmac.New(sha256.New, []byte(proofHeader+secret))
+		mac.Write(message)
+		return hex.EncodeToString(mac.Sum(nil)[:16])
+	}
+	if c.NextSecret != nil {
+		if next := c.NextSecret(); next != "" {
+			return []string{prove(c.Secret), prove(next)}
+		}
+	}
+	return []string{prove(c.Secret)}
+}
+
+// publishProved publishes a hello or a request with its proofs. NATS before 2.2 has no headers, and gets none.
+func (c *Config) publishProved(nc *nats.Conn, subject, reply string, message []byte) error {
+	m := &nats.Msg{Subject: subject, Reply: reply, Data: message}
+	if nc.HeadersSupported() {
+		m.Header = nats.Header{proofHeader: c.proofs(message)}
+	}
+	return nc.PublishMsg(m)
+}
+
+// isProved reports whether the sender of a message shares a secret with this broker.
+func (c *Config) isProved(m *nats.Msg) bool {
+	own := c.proofs(m.Data)
+	return slices.ContainsFunc(m.Header[proofHeader], func(proof string) bool {
+		return slices.ContainsFunc(own, func(wanted string) bool { return hmac.Equal([]byte(proof), []byte(wanted)) })
+	})
+}
+
+// needsNoProof reports whether a message has no proof, and may lack one.
+func (c *Config) needsNoProof(nc *nats.Conn, m *nats.Msg) bool {
+	return m.Header[proofHeader] == nil && (!nc.HeadersSupported() || c.Exceptions.AdmitsOldReleases())
+}
+
+// incarnationIn returns the incarnation in the body of a hello or a beat, or 0 if the body is malformed.
+func incarnationIn(k kind, body []byte) uint64 {
+	if k == kindBeat {
+		body, _, _ = parseBeat(body)
+	}
+	hello, _ := parseControl(kindHello, body)
+	return hello.incarnation
+}
+
+// gate holds what a broker on external NATS knows of the senders of frames. Its arrays are indexed by broker number.
+type gate struct {
+	admitted [maxBrokers]atomic.Uint64 // the epoch of the last admitted hello
+	// The goroutine that receives the hellos owns the next two fields.
+	refusedSince [maxBrokers]time.Time // the first refusal since the last admitted hello, or zero
+	warned       [maxBrokers]time.Time
+	// denials limits the log lines about NATS's permissions.
+	denials rate.Sometimes
+}
+
+// receiveExternal is like conn.receive, but drops the frames of outsiders.
+func (c *conn) receiveExternal(nc *nats.Conn, m *nats.Msg) {
+	b := c.b
+	h, rest, err := parseHead(m.Data)
+	if err != nil || !b.enter() {
+		return
+	}
+	defer b.exit()
+	passes := h.epoch == b.heardBy[h.sender].Load() || h.epoch == b.gate.admitted[h.sender].Load()
+	if c.class == Beats && h.kind.holdsHello() {
+		passes = b.admitsHello(nc, m, h, rest)
+	}
+	if passes {
+		c.receiveFrame(m.Data, noDetour)
+	}
+}
+
+func (b *Backbone) admitsHello(nc *nats.Conn, m *nats.Msg, h head, body []byte) bool {
+	isPeer, name := b.roster().has(h.sender), b.name(h.sender)
+	switch {
+	case b.config.isProved(m):
+		if isPeer {
+			b.config.Exceptions.NoteProof(name)
+		}
+	case b.config.needsNoProof(nc, m):
+	case !isPeer:
+		return false
+	case !b.config.Exceptions.IsExempt(name, incarnationIn(h.kind, body)):
+		b.noteRefusal(h.sender, time.Now())
+		return false
+	case b.gate.admitted[h.sender].Load() != h.epoch:
+		b.config.Logger.Warn("a member has another cluster secret than this broker: it stays a member, but give all brokers the same secret", "broker", name)
+	}
+	b.gate.admitted[h.sender].Store(h.epoch)
+	b.gate.refusedSince[h.sender] = time.Time{}
+	return true
+}
+
+// noteRefusal warns if only an outsider has used a peer's name for a while. Beside the real peer, it concerns nobody.
+func (b *Backbone) noteRefusal(n uint8, now time.Time) {
+	g := &b.gate
+	if g.refusedSince[n].IsZero() {
+		g.refusedSince[n] = now
+	}
+	if now.Sub(g.refusedSince[n]) < deadFactor*b.config.Silence || now.Sub(g.warned[n]) < time.Minute {
+		return
+	}
+	g.warned[n] = now
+	b.config.Logger.Warn("a member is away, and a broker with its name is ignored: it has another cluster secret, or its release is too old to prove the secret",
+		"broker", b.name(n))
+}
+
+// askedExternal is like Backbone.asked, but turns outsiders away.
+func (b *Backbone) askedExternal(nc *nats.Conn, m *nats.Msg) {
+	if !b.enter() {
+		return
+	}
+	defer b.exit()
+	verdict := Serve
+	if !b.config.isProved(m) && !b.config.needsNoProof(nc, m) {
+		verdict = b.config.Exceptions.JudgeRequest(m.Data)
+	}
+	switch {
+	case b.closing.Load():
+	case verdict == Serve:
+		b.answers.begin(m.Reply, m.Data)
+	case verdict == Refuse:
+		b.reply(m.Reply, answerFails, []byte(errOtherSecret.Error()))
+	default:
+		b.reply(m.Reply, answerNone, []byte(errOtherSecret.Error()))
+	}
+}
