@@ -70,7 +70,7 @@ func (b *Backbone) asked(reply string, request []byte) {
 }
 
 func (b *Backbone) reply(subject string, kind byte, text []byte) {
-	b.conns[Beats].w.control(item{subject: subject, bytes: append([]byte{kind}, text...)})
+	b.conns[Beats].w.control(item{subject: subject, bytes: append([]byte{kind}, text...), isReply: true})
 }
 
 // answer calls Config.Answer and sends the result. While the call runs, it sends keepalives.

@@ -59,6 +59,9 @@ func askPastOutsiders(ctx context.Context, c *Config, nc *nats.Conn, request []b
 		if err != nil {
 			return nil, err
 		}
+		if c.isOutsidersReply(nc, m) {
+			return nil, errOtherSecret
+		}
 		return m.Data, nil
 	}
 	failure := errOtherSecret

@@ -14,7 +14,7 @@ import (
 )
 
 // The cluster secret on external NATS. Those servers know nothing of it, and clusters whose founders have the same
-// names share their subjects. So each hello and each request carries a proof: a NATS header with an HMAC of the
+// names share their subjects. So each hello, request and reply carries a proof: a NATS header with an HMAC of the
 // message, for each of the sender's secrets. Releases up to 0.6.0 neither send nor read the header.
 //
 // The gate drops the hellos of outsiders, whose proof is wrong or missing. All other frames need no proof of their own,
@@ -74,7 +74,7 @@ func (c *Config) proofs(message []byte) []string {
 	return []string{prove(c.Secret)}
 }
 
-// publishProved publishes a hello or a request with its proofs. NATS before 2.2 has no headers, and gets none.
+// publishProved publishes a message with its proofs. NATS before 2.2 has no headers, and gets none.
 func (c *Config) publishProved(nc *nats.Conn, subject, reply string, message []byte) error {
 	m := &nats.Msg{Subject: subject, Reply: reply, Data: message}
 	if nc.HeadersSupported() {
@@ -94,6 +94,13 @@ func (c *Config) isProved(m *nats.Msg) bool {
 // needsNoProof reports whether a message has no proof, and may lack one.
 func (c *Config) needsNoProof(nc *nats.Conn, m *nats.Msg) bool {
 	return m.Header[proofHeader] == nil && (!nc.HeadersSupported() || c.Exceptions.AdmitsOldReleases())
+}
+
+// isOutsidersReply reports whether a reply is the last one of an old release in another cluster. Such a broker answers
+// everybody. A reply with any proof counts, because its sender has judged the request.
+func (c *Config) isOutsidersReply(nc *nats.Conn, m *nats.Msg) bool {
+	isLast := len(m.Data) > 0 && m.Data[0] != answerPending
+	return isLast && m.Header[proofHeader] == nil && !c.needsNoProof(nc, m)
 }
 
 // incarnationIn returns the incarnation in the body of a hello or a beat, or 0 if the body is malformed.

@@ -34,7 +34,13 @@ func TestClustersWithOtherSecretsDoNotMeetOnExternalNATS(t *testing.T) {
 	for i, c := range clusters {
 		c.live["b1"].deliver(t, []byte{byte(i)}, c.live["b2"])
 	}
-	const requests = 20
+	// This client answers every request, as a third cluster of an old release would.
+	old, err := nats.Connect(s.ClientURL())
+	testsupport.Must(t, err)
+	defer old.Close()
+	_, err = old.QueueSubscribe(askSubject("mirrormq"), "brokers", func(m *nats.Msg) { _ = m.Respond([]byte{answerFollows}) })
+	testsupport.Must(t, errors.Join(err, old.Flush()))
+	const requests = 50
 	for range requests {
 		_, err := AskOnce(t.Context(), Config{NATS: s.ClientURL(), Secret: "ours"}, nil, nil)
 		testsupport.Must(t, err)
@@ -42,7 +48,7 @@ func TestClustersWithOtherSecretsDoNotMeetOnExternalNATS(t *testing.T) {
 	if ours, theirs := answered[0].Load(), answered[1].Load(); ours != requests || theirs != 0 {
 		t.Errorf("the clusters have answered %d and %d requests, want %d and 0", ours, theirs, requests)
 	}
-	_, err := clusters[0].ask(Config{NATS: s.ClientURL(), Secret: "a third"}, nil)
+	_, err = clusters[0].ask(Config{NATS: s.ClientURL(), Secret: "a third"}, nil)
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "another secret") {
 		t.Errorf("with a third secret: got %v, want ErrRefused because of the secret", err)
 	}

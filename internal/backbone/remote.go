@@ -133,12 +133,12 @@ func (c *conn) failedExternal(_ *nats.Conn, _ *nats.Subscription, err error) {
 
 func (r *remote) publish(i item) error {
 	switch {
-	case i.reply == "":
-		return r.nc.Publish(i.subject, i.bytes)
-	case kind(i.bytes[0]).holdsHello():
+	case i.isReply, kind(i.bytes[0]).holdsHello():
 		return r.config.publishProved(r.nc, i.subject, i.reply, i.bytes)
+	case i.reply != "":
+		return r.nc.PublishRequest(i.subject, i.reply, i.bytes)
 	}
-	return r.nc.PublishRequest(i.subject, i.reply, i.bytes)
+	return r.nc.Publish(i.subject, i.bytes)
 }
 
 // flush does nothing. nats.go flushes on a goroutine of its own, and calling its Flush method would

@@ -19,6 +19,7 @@ type item struct {
 	bytes          []byte
 	frame          *frame // set for a data frame; the frame owns the item's bytes
 	datagram       bool
+	isReply        bool // it answers a request
 }
 
 // writer publishes the messages of one traffic class on its own goroutine. A publish may block on the
