@@ -35,7 +35,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"check_port_connectivity -q", 0, "Successfully connected to ports …", ""},
 		{"await_startup", 0, "", ""},
 		{"status", 0, "Status of node b1 ...\nRuntime\n\nOS PID: …", ""},
-		{"-q status --formatter json", 0, `{"active_plugins":["rabbitmq_auth_backend_cache",…`, ""},
+		{"-q status --formatter json", 0, `{"active_plugins":["rabbitmq_amqp1_0","rabbitmq_auth_backend_cache",…`, ""},
 		{"cluster_status", 0, "Cluster status of node b1 ...\nBasics\n\nCluster name: b1\n\nDisk Nodes\n\nb1\n\nRunning Nodes\n\nb1\n\nVersions\n\nb1: RabbitMQ …", ""},
 		{"add_vhost shop --description mine", 0, "Adding vhost \"shop\" ...\n", ""},
 		{"add_vhost shop", 0, "Adding vhost \"shop\" ...\n", ""},
