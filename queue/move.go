@@ -19,7 +19,8 @@ import (
 //	                                      Arrived thaws it: B serves the queue
 //	Vacate removes the frozen queue
 //
-// A frozen queue delivers nothing, takes no publish, and lets no message expire, die or become due. So the state
+// A frozen queue delivers nothing, takes no client's publish, and lets no message expire, die or become due. The
+// brokers send it nothing else during a hold. So the state
 // that HandOver has taken from A stays true. To cancel a move, A gets an Unseal, which thaws the queue, and B a Vacate.
 //
 // Each op names an epoch, so that a late one does no harm: see handover.go. move_export.go writes the op HandOver, and

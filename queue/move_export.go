@@ -64,6 +64,10 @@ func (mv Moving) HasClaims() (has bool) {
 	return has
 }
 
+// HasInheritedRoom reports whether the queue's length limit is raised for the messages from a standby's promotion. The
+// new group would not know of that, and would drop messages.
+func (mv Moving) HasInheritedRoom() bool { return mv.dq.extraRoom().messages > 0 }
+
 // Unreported returns the messages that were unacked in the former group, and that no channel has reported to this
 // leader. A client may have seen them. REQUIRES: the op HandOver has brought the queue.
 func (mv Moving) Unreported() (ids []entry.Range) {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -23,6 +24,8 @@ type Tail struct {
 	grown map[entry.QueueID]bool
 	// returned lists the queues that have come back to this group while it still had their earlier messages.
 	returned map[entry.QueueID]bool
+	// setAside maps the ids that setAsideEarlier has made up to the ids of their queues.
+	setAside map[entry.QueueID]entry.QueueID
 }
 
 // cutState describes the machine before the first entry of its tail.
@@ -36,7 +39,7 @@ type cutState struct {
 func NewTail(m *Machine) *Tail {
 	t := &Tail{
 		machine: m, cut: cutState{m.current.index, m.current.now, map[entry.QueueID]uint64{}},
-		grown: map[entry.QueueID]bool{}, returned: map[entry.QueueID]bool{},
+		grown: map[entry.QueueID]bool{}, returned: map[entry.QueueID]bool{}, setAside: map[entry.QueueID]entry.QueueID{},
 	}
 	for id, q := range m.queues.byID {
 		t.cut.enqueued[id] = q.everEnqueued()
@@ -104,10 +107,10 @@ func tailRuleOf(kind Kind) tailRule {
 	switch kind {
 	case Enqueue, EnqueueExpiring, Append, AppendClaimed, RestoreStream:
 		return tailStores
-	case Create, Adopt, TakeOver:
+	case Create, Adopt, TakeOver, HandOver:
 		return tailCreates
 	case Configure, Due, Remember, Sweep, NoteConsumer, WallClock, ClaimProducer, BeginTurn,
-		Seal, Unseal, InEpoch, Depart, Arrived, DelayedArrived:
+		Seal, Unseal, InEpoch, Depart, Arrived, DelayedArrived, Copy, Freeze:
 		return tailApplies
 	case Settle, SettleIfStored, SettleRelocated, Drop, Die, Purge, EndDelays, Delete, DeleteEmpty, DeleteOwn,
 		Carried, Abandon, Vacate:
@@ -170,14 +173,37 @@ func (t *Tail) create(ordinal int, op *Op, fx *Effects) error {
 		t.returned[op.Queue] = true
 		return nil
 	}
+	if op.Kind == HandOver {
+		t.grown[op.Queue] = true
+		t.setAsideEarlier(old, op.Number)
+	}
 	if err := t.machine.applyOp(ordinal, op, fx); err != nil {
 		return err
 	}
-	if q := t.machine.queues.find(op.Queue); q != old {
+	if q := t.machine.queues.find(op.Queue); q != nil && q != old {
 		skipLostIDs(q)
 	}
 	return nil
 }
+
+// setAsideEarlier gives another id to a queue that a move with the given epoch is about to replace. The queue that comes
+// back lacks the messages that were acked in its other group, and those acks must not count. q may be nil.
+func (t *Tail) setAsideEarlier(q *queueState, epoch uint64) {
+	if q == nil || q.length() == 0 || q.fence.epoch >= epoch {
+		return
+	}
+	queues, id := &t.machine.queues, ^q.id
+	for queues.find(id) != nil {
+		id--
+	}
+	queues.remove(q.id)
+	t.setAside[id] = q.id
+	q.id, queues.byID[id] = id, q
+}
+
+// QueueOf returns the queue to which the messages under an id belong. That is the id itself, unless the queue has left
+// the group and has come back. Its earlier messages are then kept under a made-up id.
+func (t *Tail) QueueOf(id entry.QueueID) entry.QueueID { return cmp.Or(t.setAside[id], id) }
 
 // HasGrown reports whether a queue may have got a message after the cut.
 func (t *Tail) HasGrown(id entry.QueueID) bool { return t.grown[id] }
@@ -186,7 +212,7 @@ func (t *Tail) HasGrown(id entry.QueueID) bool { return t.grown[id] }
 // must bring the messages that other groups have. REQUIRES: the queue exists.
 func (t *Tail) EndRelocation(id entry.QueueID) {
 	q := t.machine.queues.find(id)
-	q.fence.sealed, q.departed = false, false
+	q.fence.sealed, q.fence.frozen, q.departed = false, false, false
 	if q.arrival != nil {
 		q.arrival.complete, q.arrival.awaitsDelayed = true, false
 	}
@@ -200,9 +226,14 @@ func (t *Tail) Remove(id entry.QueueID) {
 
 // Finish marks all messages as redelivered, and makes the machine safe beside groups whose logs end earlier or later.
 // The prefix selects the producers that take their numbers from the topology. Those may use a number again, so the
-// machine forgets the ones that have published after the cut.
+// machine forgets the ones that have published after the cut. Finish also drops the contents of unfinished moves.
+//
+// REQUIRES: the last applied entry is empty.
 func (t *Tail) Finish(prefix string) {
 	m := t.machine
+	for id, epoch := range m.Copies() {
+		m.copies.drop(id, epoch, new(Effects))
+	}
 	isForgotten := func(key string, seen int64) bool {
 		_, name, _ := splitProducer([]byte(key))
 		return t.isAfterCut(seen) && bytes.HasPrefix(name, []byte(prefix))

@@ -1,6 +1,10 @@
 package queue
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"maps"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // Revive brings back the messages of an earlier state of the same group. A standby needs that after a catch-up,
 // because the leader's checkpoint includes removals after the cut. The bodies stay in their entries, so the log must
@@ -22,6 +26,7 @@ func (t *Tail) Revive(earlier *Tail) {
 		}
 	}
 	t.cut = earlier.cut
+	maps.Copy(t.setAside, earlier.setAside)
 	for id, from := range earlier.machine.queues.byID {
 		if from.stream != nil || from.length() == 0 {
 			continue

@@ -22,8 +22,7 @@ type Cluster struct {
 	Replicas int `json:"copies,omitempty"`
 	// RebalancesLeft counts the replicas of queue groups that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
-	// QueuesRelocating counts the queues that are moving to another group. Clients use the new group
-	// while the old group forwards the remaining messages.
+	// QueuesRelocating counts the queues that are moving to another group.
 	QueuesRelocating int `json:"queues_moving"`
 	// QueuesToSpread counts the queues that must change groups to make the groups even. Spreading is set while the
 	// cluster relocates them. At other times, a small imbalance is reported as 0.

@@ -47,8 +47,9 @@ func (s *State) Revive(q *Queue, g entry.GroupID) *Queue {
 // Settle ends a queue's relocation, if any, and records that the given group has the queue.
 // REQUIRES: no concurrent use of s, and q is the queue's current record.
 func (s *State) Settle(q *Queue, g entry.GroupID) {
-	if q.Home() != settledIn(g) {
+	if q.Home() != settledIn(g) || q.IsMoving() {
 		next := *q
+		next.Move = Move{}
 		s.rehome(q, &next, settledIn(g), new(Effects))
 	}
 }

@@ -24,8 +24,8 @@ import (
 //	doesn't know it                  have new messages it is registered, with the arguments that its group knows
 //	has another queue of that name   have messages     the other queue gets them
 //
-// The Reconciler later removes the queues that are still unregistered. A relocation that was already carrying messages
-// at the cut goes on by itself, because copying its backlog would delay the promotion.
+// The Reconciler later removes the queues that are still unregistered. A relocation of release 0.6.0 that was already
+// carrying messages at the cut goes on by itself, because copying its backlog would delay the promotion.
 
 // part is what one group has of a queue.
 type part struct {
@@ -62,7 +62,8 @@ func settleQueues(known *inheritedTopology, groups []*inheritedGroup, logger *sl
 	for _, g := range groups {
 		h.strays[g.id] = map[entry.QueueID]target{}
 		for _, info := range g.state.Infos() {
-			parts[info.ID] = append(parts[info.ID], part{g, info})
+			id := g.tail.QueueOf(info.ID)
+			parts[id] = append(parts[id], part{g, info})
 			// An epoch is an index of the topology's log, and a group refuses a relocation with an earlier one.
 			known.at.Index = max(known.at.Index, info.Epoch)
 		}
@@ -141,6 +142,7 @@ func (h *homes) unite(parts []part, to target) {
 // revive finds a queue for the messages of one that the topology lacks, unless its deletion counts.
 func (h *homes) revive(parts []part) {
 	home := newestComplete(parts)
+	home.info.ID = home.group.tail.QueueOf(home.info.ID)
 	q := h.known.deleted[home.info.ID]
 	if q == nil && slices.ContainsFunc(parts, part.hasGrown) {
 		q = recordOf(home.info)

@@ -252,6 +252,57 @@ func TestAMovingQueueKeepsItsMessagesInOrderWhereverTheLogsEnd(t *testing.T) {
 	}
 }
 
+// move takes queue 1 to the other group, as this release does.
+func (f *formerSite) move(from entry.GroupID, epoch uint64) (nextEpoch uint64) {
+	to, home := 3-from, topology.Home{Group: from}
+	held := topology.Home{Group: from, Next: to}
+	copying := f.commit(entry.Topology, topology.AppendSetMove(nil, 1, epoch, topology.Move{To: to}))
+	f.groups[from].Each(1, 0, func(m queue.Message) bool {
+		content := f.entries[from][m.Ref.Index-1].Payload[m.Ref.Offset:][:m.Ref.Size]
+		f.commit(to, append(queue.AppendCopy(nil, 1, copying, m.ID, len(content)), content...))
+		return true
+	})
+	epoch = f.commit(entry.Topology, topology.AppendRelocationStep(nil, 1, copying, home, held))
+	f.commit(from, queue.AppendFreeze(nil, 1, epoch))
+	moving, _ := queue.MovingOf(queue.NewDispatcher(f.groups[from]), 1)
+	f.commit(to, moving.AppendHandOver(nil, copying, 1))
+	f.commit(entry.Topology, topology.AppendSetMove(nil, 1, epoch, topology.Move{To: to, HandedOver: true}))
+	f.commit(to, queue.AppendArrived(nil, 1))
+	f.commit(entry.Topology, topology.AppendRelocationStep(nil, 1, epoch, held, topology.Home{Group: to}))
+	f.commit(from, queue.AppendVacate(nil, 1, epoch))
+	return epoch
+}
+
+// The queue moves after the cut, gets a message and an ack, and moves back.
+func TestAQueueThatMovesThereAndBackKeepsItsMessagesWhereverTheLogsEnd(t *testing.T) {
+	f := newFormerSite(t)
+	f.commit(entry.Topology, topology.AppendRaiseFormatLevel(nil, topology.MoveLevel))
+	f.declare(1, 1)
+	f.publish(1, 1, "a")
+	f.publish(1, 1, "b")
+	f.takeCut()
+	epoch := f.move(1, 0)
+	f.publish(2, 1, "c")
+	published := f.ends()[2]
+	f.ack(2, 1)
+	f.move(2, epoch)
+	handedBack := f.ends()[1] - 1
+	for _, topologyEnd := range []uint64{f.cut[0], f.cut[0] + 1, f.cut[0] + 3, f.cut[0] + 4, f.ends()[0]} {
+		for firstEnd := f.cut[1]; firstEnd <= f.ends()[1]; firstEnd++ {
+			for secondEnd := f.cut[2]; secondEnd <= f.ends()[2]; secondEnd++ {
+				ends, want := [3]uint64{topologyEnd, firstEnd, secondEnd}, []string{"a", "b"}
+				if secondEnd >= published || firstEnd >= handedBack {
+					want = append(want, "c")
+				}
+				known, got := f.standbyWith(ends).promoted()
+				if q := known.QueueByID(1); !slices.Equal(slices.Sorted(slices.Values(firstCopies(got))), want) || q.IsMoving() {
+					t.Fatalf("BROKEN PROMISE: with the ends %v, the queue has %q in %+v, want %q in one group", ends, got, q.Home(), want)
+				}
+			}
+		}
+	}
+}
+
 func TestAMoveThatWasCarryingAtTheCutGoesOn(t *testing.T) {
 	f := newFormerSite(t)
 	f.declare(1, 1)

@@ -81,6 +81,9 @@ func (p *promotion) stage() error {
 	}
 	staged := []entry.Position{known.at}
 	for _, g := range groups {
+		if err := g.apply(nil); err != nil {
+			return err
+		}
 		g.tail.Finish(mqttstate.ProducerPrefix)
 		if err := g.apply(nil); err != nil { // The checkpoint must lie beyond the log's end.
 			return err

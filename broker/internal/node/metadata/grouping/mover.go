@@ -12,7 +12,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/queue"
 )
 
 const (
@@ -117,7 +116,7 @@ func (m *Mover) move(ctx context.Context, q *topology.Queue) error {
 		return raftgroup.ErrNotLeader
 	}
 	// Only the leader gets an answer. A deposed one must not take the copying away from its successor.
-	if _, err := from.Moves.IDs(ctx, q.ID); err != nil && !errors.Is(err, queue.ErrNoQueue) {
+	if _, err := from.Moves.IDs(ctx, q.ID); hasLostLead(ctx, err) {
 		return err
 	}
 	// An earlier attempt may have left contents in the new group. A new epoch replaces them.
@@ -130,11 +129,15 @@ func (m *Mover) move(ctx context.Context, q *topology.Queue) error {
 	if err = c.catchUp(ctx); err == nil {
 		epoch, err = c.handOver(ctx)
 	}
-	hasSuccessor := errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrStopping) || ctx.Err() != nil
-	if err == nil || hasSuccessor || epoch == 0 {
+	if err == nil || hasLostLead(ctx, err) || epoch == 0 {
 		return err
 	}
 	return m.giveUp(ctx, q, epoch, err)
+}
+
+// hasLostLead reports whether a step has failed because another broker must go on with the move.
+func hasLostLead(ctx context.Context, err error) bool {
+	return errors.Is(err, raftgroup.ErrNotLeader) || errors.Is(err, raftgroup.ErrStopping) || ctx.Err() != nil
 }
 
 // giveUp ends a move, and records why. REQUIRES: the queue is not held in the given epoch.
