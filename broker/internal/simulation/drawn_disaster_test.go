@@ -159,10 +159,17 @@ func (o *rescue) removeLost(h *host, v apitypes.Cluster) (answers []string) {
 	if len(lostVoters) > 0 && 2*len(lostVoters) >= len(voters) {
 		return []string{"the manual: the majority is lost, so promote a standby, or else run mirrormq recover"}
 	}
+	hasStandby := slices.ContainsFunc(v.Standbys, func(b apitypes.Standby) bool { return !o.hostNamed(b.Name).removed.Load() })
 	for _, b := range lost {
-		if err := o.APIAt(h.Broker, http.MethodPost, "cluster/remove", stage.Object{"broker": b.Name}, nil); err != nil {
-			answers = append(answers, err.Error())
+		err := o.APIAt(h.Broker, http.MethodPost, "cluster/remove", stage.Object{"broker": b.Name}, nil)
+		if err == nil {
+			continue
 		}
+		answer := err.Error()
+		if hasStandby {
+			answer, _, _ = strings.Cut(answer, "if no standby is left")
+		}
+		answers = append(answers, answer)
 	}
 	return answers
 }

@@ -220,7 +220,7 @@ func (a *ClusterAdmin) checkRemovalLoss(m *memberlist.Members, name string) erro
 	}
 	wayOut := "continue from a survivor with mirrormq recover"
 	if len(a.layout.Standbys()) > 0 && !m.IsSwitching() {
-		wayOut = "run mirrormq promote --abandon-site at a standby"
+		wayOut = "run mirrormq promote --abandon-site at a standby; if no standby is left, " + wayOut
 	}
 	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas; "+
 		"if they are lost for good, %s", name, would, wayOut)
