@@ -437,6 +437,9 @@ func (m *simModel) alone(ch *simChannel, d simDelivery) {
 	if !m.s.plan.single || d.Queue != m.s.queues[1] || d.Consumer == 0 || now.gone() {
 		return
 	}
+	if d.term < m.groups[d.group].newest && ch.disturbed(m.s.now-simExcuse) {
+		return // A partitioned broker has kept this delivery of an earlier leader, because it lacked a body.
+	}
 	if was := q.active; was != nil && was.id != now.id && !was.gone() && m.s.reaches(d.group, was.by.p) {
 		m.s.fatalf("%s gets message %d/%d while consumer %d of %s is still the active one", ch, d.Queue, d.Message, was.id, was.by)
 	}
