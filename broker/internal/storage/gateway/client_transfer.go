@@ -83,6 +83,7 @@ func (c *Client) passOn(q entry.QueueID, to *Client, heldIn uint32) {
 	if c.mu.err != nil || to.mu.err != nil {
 		return
 	}
+	to.mu.ownerships.inherit(&c.mu.ownerships, q)
 	consumers, channels := c.takeQueue(q, to)
 	for id, f := range base.InKeyOrder(consumers.all) {
 		to.mu.consumers.put(id, f)

@@ -1,6 +1,9 @@
 package gateway
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -110,6 +113,28 @@ func (o *ownerships) finish(epoch uint32) {
 	o.epoch = epoch
 	o.finished = append(o.finished, partial...)
 	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
+}
+
+// inherit copies the refusals for a queue that has moved here. A connection may ask a Client that has never seen them,
+// because the queue was in a third group then, or has come back.
+func (o *ownerships) inherit(from *ownerships, q entry.QueueID) {
+	for _, r := range from.finished {
+		for key, refused := range r.messages {
+			if key.Queue == q {
+				o.finishedIn(r.epoch)[key] = refused // A finished set doesn't change, so two Clients can share it.
+			}
+		}
+	}
+	o.finished = o.finished[max(len(o.finished)-maxRefusals, 0):]
+}
+
+// finishedIn returns the finished refusals of an epoch, and adds them if needed.
+func (o *ownerships) finishedIn(epoch uint32) map[OwnershipKey]*idset.Set {
+	i, found := slices.BinarySearchFunc(o.finished, epoch, func(r refusals, epoch uint32) int { return cmp.Compare(r.epoch, epoch) })
+	if !found {
+		o.finished = slices.Insert(o.finished, i, refusals{epoch, make(map[OwnershipKey]*idset.Set)})
+	}
+	return o.finished[i].messages
 }
 
 // of returns the ownership of a delivery from an earlier epoch.
