@@ -97,7 +97,7 @@ func (mv Moving) AppendHandOver(dst []byte, copying uint64, now int64) []byte {
 	b := appendTime(binary.AppendUvarint(out.buf, copying), now)
 	found := mv.scan()
 	b = appendRuns(out, b, found.runs)
-	b = q.appendDelayedForMove(out, b)
+	b = mv.appendDelayed(out, b)
 	b = mv.arrival().append(out, b)
 	for rank := range mv.dq.ranks() {
 		l := mv.dq.levelAt(rank)
@@ -113,7 +113,7 @@ func (mv Moving) AppendHandOver(dst []byte, copying uint64, now int64) []byte {
 	b = append(out.flush(b), 0, 0, 0) // The new leader reports the unacked totals and the consumers' capacity itself.
 	b = dead.append(out, b, appendLoggedDeath)
 	b = q.received[deadLetters].append(out, b)
-	out.write(appendSections(out, b, q.sectionsForMove(&found.ages)))
+	out.write(appendSections(out, b, mv.sections(&found.ages)))
 
 	dst = appendStep(dst, HandOver, q.id, q.fence.epoch)
 	return varint.AppendBytes(varint.AppendBytes(dst, q.settings.append(nil)), state.Bytes())
@@ -209,8 +209,9 @@ func (mv Moving) appendExpiries(out *blockWriter, b []byte) []byte {
 	return append(out.flush(b), 0) // No two ids differ by 0.
 }
 
-// appendDelayedForMove appends the delayed messages without their places in the log.
-func (q *queueState) appendDelayedForMove(out *blockWriter, b []byte) []byte {
+// appendDelayed appends the delayed messages without their places in the log.
+func (mv Moving) appendDelayed(out *blockWriter, b []byte) []byte {
+	q := mv.dq.state
 	b = varint.AppendFlags(out.flush(b), q.delayed != nil)
 	if q.delayed == nil {
 		return b
@@ -227,9 +228,9 @@ func (q *queueState) appendDelayedForMove(out *blockWriter, b []byte) []byte {
 	return d.stamps.append(out, b, appendTime)
 }
 
-// sectionsForMove returns the sections of a checkpoint that hold no place in this group's log, and the new ages.
-func (q *queueState) sectionsForMove(ages *table[int64]) (sections []section) {
-	for _, s := range q.snapshotSections() {
+// sections returns the sections of a checkpoint that hold no place in this group's log, and the new ages.
+func (mv Moving) sections(ages *table[int64]) (sections []section) {
+	for _, s := range mv.dq.state.snapshotSections() {
 		if tag := s.tag(); tag != sectionDelayed && tag != sectionFence && tag != sectionAges {
 			sections = append(sections, s)
 		}
