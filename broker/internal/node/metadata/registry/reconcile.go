@@ -98,7 +98,7 @@ func (q presentQueue) belongsTo(g entry.GroupID) bool { return q.record != nil &
 
 // comesOrLeaves reports whether the queue is being relocated into or out of a group.
 func (q presentQueue) comesOrLeaves(g entry.GroupID) bool {
-	return q.record != nil && (q.record.Next == g || q.record.Former == g)
+	return q.record != nil && (q.record.Move.To == g || q.record.Next == g || q.record.Former == g)
 }
 
 // compare pairs a group's queues with their records in the registry. It also returns the queues that are registered
