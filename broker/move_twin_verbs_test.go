@@ -141,12 +141,13 @@ var consumeVerbs = map[string]verb{
 		c.deliveries, err = c.Consume(c.name, "tag", false, len(words) > 1, false, false, nil)
 		return c.answer(err)
 	},
-	"share":   func(c *trialClient, words []string) string { return c.answer(c.Qos(c.number(words[0]), 0, true)) },
-	"next":    func(c *trialClient, words []string) string { return c.receive(c.deliveries, c.number(words[0])) },
-	"ack":     func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Ack(false)) },
-	"nack":    func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Nack(false, true)) },
-	"return":  func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Reject(true)) },
-	"reject":  func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Reject(false)) },
+	"share":  func(c *trialClient, words []string) string { return c.answer(c.Qos(c.number(words[0]), 0, true)) },
+	"next":   func(c *trialClient, words []string) string { return c.receive(c.deliveries, c.number(words[0])) },
+	"ack":    func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Ack(false)) },
+	"nack":   func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Nack(false, true)) },
+	"return": func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Reject(true)) },
+	"reject": func(c *trialClient, words []string) string { return c.answer(c.unacked[words[0]].Reject(false)) },
+	//lint:ignore SA1019 Applications still send basic.recover.
 	"recover": func(c *trialClient, _ []string) string { return c.answer(c.Recover(true)) },
 	"cancel":  func(c *trialClient, _ []string) string { return c.answer(c.Cancel("tag", false)) },
 	"close":   func(c *trialClient, _ []string) string { return c.answer(c.connection.Close()) },
