@@ -11,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// beginMove returns once a queue's clients use another group. The messages follow later.
+// beginMove returns once a queue's clients use another group. Up to 0.6.0, the messages follow later.
 func beginMove(t *testing.T, api, name string) {
 	t.Helper()
 	group := func() int {
@@ -26,8 +26,8 @@ func beginMove(t *testing.T, api, name string) {
 	wait.For(t, "the new group of "+name, func() bool { return group() == target })
 }
 
-// halfMoved leaves a queue in the middle of a move. A client holds its messages, so they stay in the old
-// group until the first broker exits.
+// halfMoved moves a queue while a client holds its messages. Up to 0.6.0, they stay in the old group until the
+// first broker exits, so the move is half done. Later releases hand them over with the queue.
 func (w *writer) halfMoved(name string) {
 	q := w.declare("/", name, arguments{}, nil)
 	w.publishSome(q, 3)
