@@ -93,3 +93,18 @@ func TestAMoveThatIsGivenUpSaysWhy(t *testing.T) {
 	o.expectAnswer(o.ask(o.third), http.StatusOK, fmt.Sprintf(`"group":%d}`, o.third))
 	o.expectIn(o.third)
 }
+
+// In the topology's op, the end of this name and the queue's id read like an op for the queue's group.
+func TestAMovedQueueIsDeletedWhateverItsName(t *testing.T) {
+	const name = "invoices-02"
+	o := startOperatedMove(t)
+	o.Declare(name, nil)
+	body := fmt.Sprintf(`{"vhost":"/","queue":%q,"group":%d}`, name, o.broker.Metadata().Queue("/", name).Group%3+1)
+	if status, text := bt.Try(t, o.broker, bt.Guest, http.MethodPost, "cluster/move", body); status != http.StatusOK {
+		t.Fatalf("the move gets %d %s, want 200", status, text)
+	}
+	if status, text := bt.Try(t, o.broker, bt.Guest, http.MethodDelete, "queues/%2F/"+name, ""); status != http.StatusNoContent {
+		t.Fatalf("the deletion gets %d %s, want 204", status, text)
+	}
+	o.expectIn(o.queue.Group)
+}

@@ -124,6 +124,9 @@ func (s clientState) String() string {
 func NewClient(config Config) *Client {
 	c := &Client{Config: config}
 	c.Requests, c.Here = Requests{leader: follower{c}}, Requests{leader: ownGroup{c}}
+	if c.Group == entry.Topology { // Its ops are not those of package queue, so nothing may read them as such.
+		c.Moves = nil
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}

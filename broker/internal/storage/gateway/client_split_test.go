@@ -126,3 +126,13 @@ func TestANumberedPublishIsNotDivided(t *testing.T) {
 	u.a.apply()
 	u.expectTold("[1 relocating] <nil>")
 }
+
+// The topology has ops of its own. Their bytes may happen to read as an op for a queue that has moved.
+func TestTheTopologysOpsFollowNoQueue(t *testing.T) {
+	u := newMovingBroker(t)
+	topology := u.newGroup(entry.Topology)
+	u.release(u.a, u.b)
+	topology.Submit(&Submission{Ops: publishTo(staying, moving)})
+	topology.expect("enqueue 2 1")
+	u.b.expect()
+}
