@@ -69,6 +69,8 @@ func TestASweepRemovesTheHandOverOfACancelledMove(t *testing.T) {
 		q := handedOver(s)
 		s.Step(q.ID, q.Home())
 		s.Step(q.ID, topology.Home{Group: q.Group})
+		expectAfterSweep(t, s, q.Next, q.ID, 2) // The copying goes on, and a removal would drop its contents too.
+		s.SetMove(q.ID, topology.Move{Failure: "given up"})
 		expectAfterSweep(t, s, q.Next, q.ID, 0)
 		if expectAfterSweep(t, s, q.Group, q.ID, 2).Frozen {
 			t.Error("the queue's own group keeps it frozen, want it thawed")
