@@ -26,8 +26,8 @@ func MoveCommand() *cli.Command {
 			Description: `The cluster spreads groups evenly by itself. A group that you move stays on its new
 brokers until you use --auto, or until one of them is drained or removed. Clients
 keep working. The command ends when the group has arrived. If you interrupt the
-command, the group keeps moving. mirrormq queue list shows each queue's group, and
-mirrormq status shows each group's brokers.
+command, the group keeps moving. mirrormq queue list --columns name,group shows each
+queue's group, and mirrormq status shows each group's brokers.
 
 Examples:
    mirrormq move group 2 b4 b5 b1
@@ -39,8 +39,9 @@ Examples:
 			Description: `A queue stays in its group until a command moves it. Use this to separate a
 busy queue from others. Its messages are first copied, while clients keep working.
 Clients then pause briefly, and go on in the new group. All brokers must be running.
-To cancel the copying, move the queue to its present group. mirrormq queue list
-shows each queue's group, and mirrormq status shows how many queues are moving.
+To cancel the copying, move the queue to its present group.
+mirrormq queue list --columns name,group shows each queue's group, and the line
+"Changing" of mirrormq status counts the queues that are on their way.
 
 Example:
    mirrormq move queue orders 3`,
@@ -49,9 +50,9 @@ Example:
 		}, {
 			Name: "queues", Usage: "spread the queues evenly over the groups",
 			Description: `Use this after brokers have joined: their groups get only new queues. mirrormq status
-says when it would help. The publishers of a moving queue pause briefly. All brokers
-must be running. The command ends when clients use the new groups, and the messages
-follow. If you interrupt the command, the queues keep moving.
+says when it would help. The clients of a moving queue pause briefly. All brokers
+must be running. The command ends when the new groups serve the queues. If you
+interrupt the command, the queues keep moving.
 
 Example:
    mirrormq move queues`,

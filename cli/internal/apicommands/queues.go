@@ -88,7 +88,8 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 	return printQueues(c, queueTable(list, false))
 }
 
-// queueTable returns a header, and a row for each queue. Unless whole is set, it omits the unused optional columns.
+// queueTable returns a header, and a row for each queue. Unless whole is set, it omits the unused optional columns,
+// and the group.
 func queueTable(list []apitypes.Queue, whole bool) [][]string {
 	var rows [][]string
 	for i := range list {
@@ -106,6 +107,12 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 			for i := range list {
 				rows[i] = append(rows[i], column.format(column.value(&list[i])))
 			}
+		}
+	}
+	if whole {
+		header = append(header, "GROUP")
+		for i := range list {
+			rows[i] = append(rows[i], fmt.Sprint(list[i].Group))
 		}
 	}
 	return append([][]string{header}, rows...)

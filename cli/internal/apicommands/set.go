@@ -33,8 +33,9 @@ Examples:
 			},
 			{
 				Name: "groups", Usage: "spread queues over N groups", ArgsUsage: "N",
-				Description: `Queues move to the added groups until all are even. The number of groups can only
-grow. After this command, brokers that join add no groups.
+				Description: `The command ends when the added groups exist. Queues then move to them until all are
+even, which mirrormq status shows. The number of groups can only grow. After this
+command, brokers that join add no groups.
 
 Examples:
    mirrormq set groups 6`,

@@ -34,5 +34,6 @@ func TestTheListOfQueuesFitsTheTerminal(t *testing.T) {
 	}
 	run("queue list --columns delayed,retried,name").WantOut(t,
 		"DELAYED  RETRIED  NAME\n0        0        "+strings.Repeat("long", 25)+"\n1        0        orders-of-europe\n")
+	run("queue list --columns group orders-of-europe").WantOut(t, "GROUP\n1\n")
 	run("queue list --columns nmae").Want(t, exit.Usage, "choose from vhost, name")
 }

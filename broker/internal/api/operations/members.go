@@ -125,7 +125,7 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 	case errors.Is(err, grouping.ErrUnderWay):
 		return apitypes.ErrStillCopying
 	case err == nil && len(moved) == 0:
-		return apitypes.Refused("queue %q was not moved: another request is moving or deleting it", name)
+		return apitypes.Refused("queue %q was not moved: another request has moved or deleted it, or is doing so", name)
 	}
 	return refusedForNow(err)
 }

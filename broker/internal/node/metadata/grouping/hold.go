@@ -31,10 +31,10 @@ var (
 	// A move must wait for the requests that are in flight to the old group. A broker that is unreachable may have such
 	// requests, and can't report their arrival.
 	errAway   = errors.New("queues move only while all brokers are reachable, and none is stalled")
-	errBehind = errors.New("a broker still has requests in flight")
+	errBehind = errors.New("earlier requests are still in flight, perhaps to a group that has lost a broker")
 
 	errSlow      = errors.New("the brokers have taken too long to hand the queue over")
-	errRefused   = errors.New("the new group lacks a message, or still has messages from an earlier move")
+	errRefused   = errors.New("the new group has refused an incomplete copy, and the queue keeps all its messages")
 	errTooLarge  = fmt.Errorf("the queue's delays, expiries and keys take more than %d MiB", maxHandOver>>20)
 	errOvertaken = errors.New("another request is moving or deleting the queue")
 )

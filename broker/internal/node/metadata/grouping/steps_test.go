@@ -124,7 +124,7 @@ func (lostBodies) Content(entry.GroupID, entry.Ref) (entry.Content, error) {
 func TestAMoveThatIsGivenUpSaysWhyAndLeavesTheQueueWhole(t *testing.T) {
 	others := []string{"b2", "b3"}
 	for want, change := range map[string]func(*grouping.Mover){
-		"in flight (waiting for b2, b3)": func(m *grouping.Mover) {
+		"lost a broker (waiting for b2, b3)": func(m *grouping.Mover) {
 			m.AwaitFlushed = func(ctx context.Context, _ uint64) bool {
 				_ = base.Sleep(ctx, time.Second) // Either end of the wait is a failure.
 				return false
@@ -135,7 +135,7 @@ func TestAMoveThatIsGivenUpSaysWhyAndLeavesTheQueueWhole(t *testing.T) {
 		"wrong checksum": func(m *grouping.Mover) {
 			m.Bodies = func(context.Context) grouping.Bodies { return unreadableBodies{} }
 		},
-		"lacks a message": func(m *grouping.Mover) {
+		"an incomplete copy": func(m *grouping.Mover) {
 			m.Bodies = func(context.Context) grouping.Bodies { return lostBodies{} }
 		},
 	} {
