@@ -56,9 +56,14 @@ func (t *readerSlot) beginIdle() {
 
 func (t *readerSlot) isIdle() bool { return t.idle.Load() }
 
-// releaseDuring is like wait, for a channel or connection that closes. Unlike wait, it starts no checks for the
-// client's hangup.
-func (t *readerSlot) releaseDuring(f func()) { t.slot.ReleaseDuring(f) }
+// releaseDuring is like waitIdle, for a channel or connection that closes. Unlike waitIdle, it starts no checks for the
+// client's hangup. REQUIRES: all publishes are submitted.
+func (t *readerSlot) releaseDuring(f func()) {
+	wasIdle := t.isIdle()
+	t.beginIdle()
+	t.slot.ReleaseDuring(f)
+	t.idle.Store(wasIdle)
+}
 
 // release gives the slot up for good. Unlike CPUSlot.End, it doesn't mark the reader as idle, so publishes may still
 // be buffered.

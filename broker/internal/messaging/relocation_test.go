@@ -323,3 +323,30 @@ func TestAnAckGoesOnlyToTheGroupThatItsConsumerHasUsed(t *testing.T) {
 		w.expectEnd(true)
 	})
 }
+
+// holdingGroup answers the end of a channel only when the test lets it, as during a queue's hold.
+type holdingGroup struct {
+	*servingGroup
+	answer func()
+}
+
+func (g *holdingGroup) EndChannel(_ queue.ChannelID, _ gateway.Failed, _ bool, done func()) {
+	g.answer = done
+}
+
+// The hold of one queue ends only after this broker's flushes for all other moves. So a connection that waits for that
+// hold must not hold up a flush.
+func TestAClosingConnectionHoldsUpNoMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newMovingQueue(t)
+		c, g := u.ch.conn, &holdingGroup{servingGroup: &u.groups[1]}
+		c.service.config.Group = func(entry.GroupID) Group { return g }
+		u.ch.groups = append(u.ch.groups, c.submitter.buffer(1))
+		go c.Release()
+		synctest.Wait()
+		if !c.submitter.hasFlushed(u.state.Applied()) {
+			t.Error("a move waits for the closing connection, want it to go on")
+		}
+		g.answer()
+	})
+}
