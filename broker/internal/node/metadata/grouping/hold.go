@@ -111,6 +111,11 @@ func (c *copier) sendRest(ctx context.Context, h hold) error {
 	if err := submitStep(ctx, c.Gateways.Get(h.home.Group), h.op(queue.AppendFreeze), nil); err != nil {
 		return err
 	}
+	// A dead letter that is on its way may still leave the frozen queue, and its content would then be gone. So copy
+	// before the state is taken. The second pass finds what ops from before the freeze have added meanwhile.
+	if err := c.pass(ctx); err != nil {
+		return err
+	}
 	op, err := c.from.Moves.HandOver(ctx, h.queue, h.epoch, c.epoch)
 	switch {
 	case errors.Is(err, queuegroup.ErrOtherEpoch):
