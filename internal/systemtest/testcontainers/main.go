@@ -96,7 +96,7 @@ func passMessage(url string, secure *tls.Config) error {
 	if _, err := channel.QueueDeclare("orders", true, false, false, false, nil); err != nil {
 		return err
 	}
-	if err := channel.Publish("", "orders", true, false, amqp091.Publishing{Body: []byte("first")}); err != nil {
+	if err := channel.PublishWithContext(context.Background(), "", "orders", true, false, amqp091.Publishing{Body: []byte("first")}); err != nil {
 		return err
 	}
 	deliveries, err := channel.Consume("orders", "", true, false, false, false, nil)
