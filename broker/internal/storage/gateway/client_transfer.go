@@ -15,11 +15,18 @@ import (
 
 // AwaitRequests waits until the group has answered the requests from before a queue's hold, and every
 // replica has stored the earlier submissions. It doesn't wait for the calls that can last long: see call.mayLast.
+//
+// The end of a channel names no queue, but it may delete an auto-delete queue. So each earlier one is awaited too.
 func (c *Client) AwaitRequests(ctx context.Context, held entry.QueueID) error {
+	c.mu.Lock()
+	last := c.mu.calls.last
+	c.mu.Unlock()
+	isEarlierEnd := func(w *call) bool { return w.message.Kind == MsgClose && w.message.Call <= last }
 	isAwaited := func(w *call) bool { return !w.mayLast() && w.queue == held }
 	for {
 		c.mu.Lock()
-		hasCalls := slices.ContainsFunc(slices.Collect(maps.Values(c.mu.calls.all)), isAwaited)
+		calls := slices.Collect(maps.Values(c.mu.calls.all))
+		hasCalls := slices.ContainsFunc(calls, isAwaited) || slices.ContainsFunc(calls, isEarlierEnd)
 		c.mu.Unlock()
 		// This result follows the earlier answers, so their callbacks have ended too.
 		if err := c.AwaitAll(ctx); err != nil || !hasCalls {

@@ -385,6 +385,28 @@ func TestAHoldWaitsForTheEarlierRequestsOfItsQueue(t *testing.T) {
 	})
 }
 
+// The old group must delete an auto-delete queue before it is frozen. The new one would wait for a consumer.
+func TestAHoldWaitsForTheEarlierEndOfAChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newMovingBroker(t)
+		u.a.CloseChannel(1, func() {})
+		u.hold(u.a)
+		result := make(chan error, 1)
+		go func() { result <- u.a.AwaitRequests(t.Context(), moving) }()
+		synctest.Wait()
+		u.a.apply()
+		synctest.Wait()
+		if len(result) > 0 {
+			t.Fatal("the wait has ended, want it to wait for the channel's end")
+		}
+		u.a.answer(NewReply(nil))
+		u.a.apply()
+		synctest.Wait()
+		u.a.apply()
+		testsupport.Must(t, <-result)
+	})
+}
+
 func TestHeldRequestsEndWithTheirQueueOrTheirBroker(t *testing.T) {
 	u := newMovingBroker(t)
 	u.hold(u.a)
