@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -60,6 +61,10 @@ func (m *Mover) awaitReports(ctx context.Context) (all bool) {
 		isAlive := func(broker string) bool { return !slices.Contains(missing, broker) }
 		awaitsAlive := slices.ContainsFunc(m.Unflushed(index), isAlive)
 		if ctx.Err() != nil || (!awaitsAlive && time.Since(began) >= gateway.RecoveryTimeout) {
+			return false
+		}
+		// AwaitFlushed fails at once if the topology's loop has ended.
+		if base.Sleep(ctx, raftgroup.TickInterval) != nil {
 			return false
 		}
 	}
