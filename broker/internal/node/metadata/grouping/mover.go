@@ -39,12 +39,14 @@ type Mover struct {
 	jobs    sync.Map      // has the queues for which a goroutine runs
 }
 
-// Run starts a goroutine for each move whose next step belongs to this broker. It returns when ctx and those
-// goroutines have ended.
+// Run starts a goroutine for each move whose next step belongs to this broker. It ends those goroutines and returns
+// when ctx or the topology's loop ends. The loop may end long before ctx does, as after a failure of the disk.
 func (m *Mover) Run(ctx context.Context) {
 	m.copying = make(chan struct{}, maxCopying)
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
+	ctx, endJobs := context.WithCancel(ctx)
+	defer endJobs()
 	isAnyMoving := func(s *topology.State) bool { return len(s.Registry().Relocating()) > 0 }
 	for ctx.Err() == nil && m.Topology.Await(ctx, isAnyMoving) == nil { // Await ignores ctx while a queue moves.
 		var moving []*topology.Queue
@@ -67,7 +69,7 @@ func (m *Mover) Run(ctx context.Context) {
 		err := m.Topology.Await(waiting, func(s *topology.State) bool { return s.Applied() != seen })
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-			return // The topology's loop may end long before ctx does, as after a failure of the disk.
+			return
 		}
 	}
 }
