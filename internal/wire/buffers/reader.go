@@ -11,9 +11,8 @@ import (
 //
 // An idle connection uses little memory, and a busy one gets many frames per read. Buffers are
 // pooled in three sizes (buffer.go). The Reader takes a larger buffer whenever a read fills the
-// current one, and releases the buffer when the stream is idle. A TCP or Unix connection on a Unix
-// system holds no buffer while it waits (source_unix.go); any other stream holds a buffer of the
-// smallest size.
+// current one, and releases the buffer when the stream is idle. It holds no buffer while it waits
+// between two frames.
 //
 // Memory grows with the bytes received, never with the size that a frame claims.
 type Reader struct {

@@ -73,3 +73,30 @@ func TestAReaderReadsAheadOnlyWithinItsBudget(t *testing.T) {
 		}
 	}
 }
+
+// watchedStream records the size of the Reader's buffer during each read.
+type watchedStream struct {
+	io.Reader
+	reader *Reader
+	held   int
+}
+
+func (s *watchedStream) Read(b []byte) (int, error) {
+	s.held = s.reader.Size()
+	return s.Reader.Read(b)
+}
+
+// A stream of TLS or WebSocket can't be polled, so its read is where an idle connection waits.
+func TestAnIdleStreamHoldsNoBuffer(t *testing.T) {
+	for _, size := range []int{8, 600, 40_000} {
+		var r Reader
+		stream := &watchedStream{Reader: bytes.NewReader(make([]byte, size)), reader: &r}
+		r.Open(stream)
+		for r.Fill() == nil {
+			r.Discard(len(r.Unread()))
+		}
+		if r.Received() != uint64(size) || stream.held != 0 {
+			t.Errorf("after %d of %d bytes, the wait holds a buffer of %d bytes, want none", r.Received(), size, stream.held)
+		}
+	}
+}
