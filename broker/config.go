@@ -160,7 +160,7 @@ type Config struct {
 	// ChannelMax is the largest number of channels of a connection. Default 2047.
 	ChannelMax int
 	// MaxConnections is how many connections can be open. Default: as many as MemoryLimit and
-	// the process's limit on open files allow.
+	// the process's limit on open files allow, where one with TLS takes four times the memory.
 	MaxConnections int
 	// PublishTimeout is how long a publish waits for a leader or for its ack quorum before it is
 	// nacked. The wait for a leader counts towards this timeout only while earlier publishes make no

@@ -54,6 +54,11 @@ func runControlGroupScript(arguments ...string) (output string, err error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
+// Enter returns the beginning of a command line, which runs the rest in the group.
+func (g ControlGroup) Enter() []string {
+	return []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, g.Dir}
+}
+
 // Set writes a value to one of the group's files.
 func (g ControlGroup) Set(file, value string) error {
 	f, err := os.OpenFile(filepath.Join(g.Dir, file), os.O_WRONLY, 0)

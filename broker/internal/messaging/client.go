@@ -39,6 +39,8 @@ type Client struct {
 	// A publish can miss a queue if this broker's topology is out of date. With PromisesAll, the broker checks for
 	// that even if the publish gets no confirm: see Connection.TakeUnrefreshed.
 	PromisesAll bool
+	// HasTLS makes the connection count at the size of one with TLS.
+	HasTLS bool
 	// HidesClosing leaves the connection out of ListConnections once it is closing.
 	HidesClosing bool
 	// CountsAs is the protocol's label in the metrics. Default: figures.LabelAMQP091.
@@ -69,6 +71,7 @@ type clientInfo struct {
 	hearsCancels bool
 	wholeBodies  bool
 	hidesClosing bool
+	hasTLS       bool
 	inProcess    bool
 	essential    bool
 	isLink       bool // the client says that it is a link, of this cluster or another
@@ -81,7 +84,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 		log: client.Log, name: client.Name, id: declare.GeneratedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
 		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
-		hidesClosing: client.HidesClosing, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
+		hidesClosing: client.HidesClosing, hasTLS: client.HasTLS, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
 	}
 	if info.inProcess { // The prefix marks this connection's exclusive queues as the broker's own, not a user's.
 		info.id = topology.BrokerOwnerPrefix + info.id

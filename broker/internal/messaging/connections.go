@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -15,12 +16,14 @@ import (
 
 // connections holds a broker's open connections.
 type connections struct {
-	limit   int         // the maximum of mu.clients; 0 for no limit
+	most    int         // Config.MaxConnections
+	places  int         // Config.ConnectionPlaces
 	removed base.Signal // a connection has left mu.open
 	mu      struct {
 		sync.Mutex
 		open    map[string]*Connection // by id
 		clients int                    // the open connections whose clients have not left; only these count toward the limit
+		withTLS int                    // those of the clients that use TLS
 		blocked string                 // why publishers are blocked, "" if they are not
 		closing *amqp.Error            // set when the broker stops; refuses new connections
 		away    *amqp.Error            // set from SendAway until Readmit; refuses new connections, except the broker's own
@@ -39,12 +42,28 @@ type ended struct {
 	received, sent uint64 // bytes
 }
 
-func newConnections(limit int) *connections {
-	r := &connections{limit: limit}
+func newConnections(most, places int) *connections {
+	r := &connections{most: most, places: places}
 	r.mu.open = make(map[string]*Connection)
 	r.mu.endedByVhost = make(map[string]figures.Counters)
 	r.mu.endedByProtocol = protocolCounts{}
 	return r
+}
+
+// limit returns the present maximum of mu.clients, or 0 for none. Each client with TLS lowers it. REQUIRES: mu is held.
+func (r *connections) limit() int {
+	if r.places == 0 {
+		return r.most
+	}
+	return min(r.most, r.places-r.mu.withTLS*(sockets.PlacesOfTLS-1))
+}
+
+// count adds a client to the counts, or with n = -1 removes it. REQUIRES: mu is held.
+func (r *connections) count(client *clientInfo, n int) {
+	r.mu.clients += n
+	if client.hasTLS {
+		r.mu.withTLS += n
+	}
 }
 
 // add adds a connection, or returns why it is refused: there are too many connections, or the
@@ -57,11 +76,11 @@ func (r *connections) add(c *Connection) *amqp.Error {
 		return r.mu.closing
 	case r.mu.away != nil && !c.inProcess:
 		return r.mu.away
-	case r.limit > 0 && r.mu.clients >= r.limit && !c.essential: // The broker needs an essential connection even at the limit.
-		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit).OfKind(amqp.KindLimitReached)
+	case r.most > 0 && r.mu.clients >= r.limit() && !c.essential: // The broker needs an essential connection even at the limit.
+		return amqp.NotAllowed("connection refused: node connection limit (%d) is reached", r.limit()).OfKind(amqp.KindLimitReached)
 	}
 	r.mu.open[c.id] = c
-	r.mu.clients++
+	r.count(&c.clientInfo, 1)
 	if r.mu.blocked != "" {
 		c.alarm.block(r.mu.blocked)
 	}
@@ -70,10 +89,10 @@ func (r *connections) add(c *Connection) *amqp.Error {
 
 // removeClient stops counting a connection toward the limit. The connection stays in mu.open until remove, because
 // its cleanup may take long. Call removeClient once for each connection that was added.
-func (r *connections) removeClient() {
+func (r *connections) removeClient(client *clientInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.clients--
+	r.count(client, -1)
 }
 
 // owner returns the connection with this id if it still owns its exclusive queues, and otherwise nil.
@@ -110,7 +129,7 @@ func (s *Service) Connections() (open, limit int) {
 	r := s.connections
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.mu.open), r.limit
+	return len(r.mu.open), r.limit()
 }
 
 // list returns the open connections in order of their names.

@@ -37,7 +37,7 @@ func (q *quota) undoAddConnection() { q.changeUse(-1, 0, noLimit) }
 func (q *quota) removeConnection() {
 	if !q.removed {
 		q.removed = true
-		q.service.connections.removeClient()
+		q.service.connections.removeClient(q.client)
 		q.undoAddConnection()
 	}
 }

@@ -33,6 +33,7 @@ type Config struct {
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
 	PublishTimeout   time.Duration   // how long a publish waits for a refresh of the topology; 0 or less for no limit
 	MaxConnections   int             // 0 for no limit
+	ConnectionPlaces int             // see sockets.Shares.Places; 0 if TLS doesn't lower MaxConnections
 	ReplayRate       int64           // bytes per second and processor for streams' old messages; 0 or less for no limit
 	MaxHeld          int64           // maximum bytes in unfinished messages and open transactions; default 256 MiB
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
@@ -125,7 +126,7 @@ func New(metadata Metadata, config Config) *Service {
 	if config.Clock == nil {
 		config.Clock = time.Now
 	}
-	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
+	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections, config.ConnectionPlaces), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetReplicas(config.Replicas, config.Replicas)
 	s.routing = routing.Broker{
 		Metadata: metadata, Cluster: config.Cluster, Quorums: &s.quorums, Memory: &s.held.Routes,

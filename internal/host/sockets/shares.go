@@ -11,8 +11,8 @@ const (
 	// filesOfLog is the maximum number of file descriptors that the log, the data directory and the
 	// listeners use. filesOfPeer is the maximum for the links to one other broker.
 	filesOfLog, filesOfPeer = 192, 32
-	// connectionBytes is the memory used by a connection with one idle channel.
-	connectionBytes = 16 << 10
+	// placeBytes is the memory used by a connection with one idle channel and a small queue.
+	placeBytes = 20 << 10
 	// fewestByMemory is a floor: a small memory limit never lowers the connection limit below it.
 	fewestByMemory = 1024
 	// maxHTTPSockets is larger than the number of sockets that the HTTP server keeps open. The server
@@ -20,11 +20,18 @@ const (
 	maxHTTPSockets = 272
 )
 
+// PlacesOfTLS is how many of Shares.Places a connection with TLS takes. Once its client has sent a large message, Go's
+// TLS keeps up to 56 KiB for the input.
+const PlacesOfTLS = 4
+
 // Shares says how many sockets clients may have open.
 type Shares struct {
 	Connections int // AMQP connections that have logged in
 	AMQP        int // logged-in connections, plus AMQP sockets that are opening or closing
 	HTTP        int
+	// Places is how many idle connections without TLS fit into their part of the memory. It is 0 if the maximum is
+	// configured, because that counts all connections alike.
+	Places int
 }
 
 // ShareFiles divides this process's file descriptors among its log, its peers and its clients.
@@ -48,7 +55,9 @@ func shareFiles(files uint64, peers int, memory int64, wanted int) (Shares, erro
 	case wanted > 0:
 		s.Connections = wanted
 	default:
-		s.Connections = min(room, max(int(memory/connectionBytes), fewestByMemory))
+		// A quarter of the memory remains for the broker and its messages, so that idle clients raise no alarm.
+		s.Places = max(int(memory/4*3/placeBytes), fewestByMemory)
+		s.Connections = min(room, s.Places)
 	}
 	s.AMQP = s.Connections + opening
 	return s, nil

@@ -12,14 +12,14 @@ func TestShareFilesDividesDescriptors(t *testing.T) {
 		want          Shares
 		tooManyWanted bool
 	}{
-		{files: 1 << 20, memory: 10 * gib, want: Shares{655360, 656384, 272}},
-		{files: 1<<64 - 1, memory: gib, want: Shares{65536, 66560, 272}},
-		{files: 20_000, memory: gib, want: Shares{18512, 19536, 272}},
-		{files: 20_000, memory: 1, want: Shares{1024, 2048, 272}},
-		{files: 20_000, memory: gib, wanted: 10, want: Shares{10, 1034, 272}},
-		{files: 1024, memory: gib, want: Shares{676, 728, 104}},
-		{files: 1024, peers: 4, memory: gib, want: Shares{572, 616, 88}},
-		{files: 120, memory: gib, want: Shares{49, 53, 7}},
+		{files: 1 << 20, memory: 10 * gib, want: Shares{393216, 394240, 272, 393216}},
+		{files: 1<<64 - 1, memory: gib, want: Shares{39321, 40345, 272, 39321}},
+		{files: 20_000, memory: gib, want: Shares{18512, 19536, 272, 39321}},
+		{files: 20_000, memory: 1, want: Shares{1024, 2048, 272, 1024}},
+		{files: 20_000, memory: gib, wanted: 10, want: Shares{10, 1034, 272, 0}},
+		{files: 1024, memory: gib, want: Shares{676, 728, 104, 39321}},
+		{files: 1024, peers: 4, memory: gib, want: Shares{572, 616, 88, 39321}},
+		{files: 120, memory: gib, want: Shares{49, 53, 7, 39321}},
 		{files: 120, memory: gib, wanted: 50, tooManyWanted: true},
 		{files: 20_000, memory: gib, wanted: 20_000, tooManyWanted: true},
 	} {

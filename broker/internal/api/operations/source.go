@@ -58,7 +58,7 @@ type Config struct {
 	// Addresses holds the backbone addresses of the cluster's brokers, by name.
 	Addresses map[string]string
 	Started   time.Time
-	// MaxConnections limits client connections; 0 means no limit.
+	// MaxConnections limits client connections, before any with TLS has lowered the limit; 0 means no limit.
 	MaxConnections int
 	FrameMax       int // in bytes
 	Life           *lifecycle.State
@@ -218,6 +218,9 @@ func (s *Source) Node() apitypes.Node {
 	if s.isOpen.Load() {
 		node.LoginBackendsDown = s.Logins.BackendsDown()
 		node.LoginAttempts = s.Logins.Attempts()
+	}
+	if s.hasServer.Load() {
+		_, node.SocketsTotal = s.messaging.Connections()
 	}
 	if open, err := os.ReadDir("/proc/self/fd"); err == nil {
 		node.FilesUsed = len(open)

@@ -150,7 +150,7 @@ func (c *connection) handshake(ctx context.Context, name string) error {
 		}
 		return err
 	}
-	client := messaging.Client{Name: name, Log: c.log}
+	client := messaging.Client{Name: name, Log: c.log, HasTLS: c.socket.HasTLS()}
 	_, client.InProcess = c.socket.Conn.(inProcessConn)
 	if err := c.authenticate(ctx, &client); err != nil {
 		return err

@@ -92,6 +92,7 @@ func (c *Conn) Fill() error {
 func (c *Conn) Connect(client messaging.Client, peer messaging.Peer) *amqp.Error {
 	c.Socket.Conn.SetDeadline(time.Time{})
 	client.Name, client.Log, client.HearsCancels, client.WholeBodies = c.name, c.Log, true, true
+	client.HasTLS = c.Socket.HasTLS()
 	connection, refusal := c.server.Service.Connect(client, peer)
 	if refusal != nil {
 		return refusal

@@ -51,6 +51,9 @@ func (s *Socket) ShakeHands(ctx context.Context, door slots.Door) error {
 	return nil
 }
 
+// HasTLS reports whether the handshake of TLS has run.
+func (s *Socket) HasTLS() bool { return s.tls != nil }
+
 // Certificate returns the client's verified certificate, or nil.
 func (s *Socket) Certificate() *x509.Certificate {
 	if s.tls == nil || len(s.tls.VerifiedChains) == 0 {
