@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
@@ -99,7 +98,7 @@ func (p *pluginSet) running() []string {
 	return without(all, without(all, p.working))
 }
 
-// save writes the file. It writes in place, because containers often have the file as a mount.
+// save writes the file, if the names differ from its list.
 func (p *pluginSet) save(names []string) error {
 	switch {
 	case slices.Equal(names, p.enabled):
@@ -109,7 +108,7 @@ func (p *pluginSet) save(names []string) error {
 	case p.path == "":
 		return unsupported("this broker reads no enabled_plugins: choose its ports with mirrormq serve --http, --stomp and the like, or set MIRRORMQ_RABBITMQ_CONFIG")
 	}
-	if err := os.WriteFile(p.path, []byte("["+strings.Join(names, ",")+"].\n"), 0o644); err != nil {
+	if err := writePlugins(p.path, names); err != nil {
 		return fail(exitBadData, "Could not update enabled plugins file: %v", err)
 	}
 	return nil

@@ -16,9 +16,9 @@ import (
 var pluginCommands = []command{
 	{"list", "[<pattern>] [--verbose|-v] [--minimal|-m] [--enabled|-E] [--implicitly-enabled|-e]", "lists the built-in plugins", 0, 1, 0, unconnected, listPlugins},
 	{"is_enabled", "<plugin> [...] [--offline] [--online]", "checks that plugins are enabled", 1, -1, 0, unconnected, checkPlugins},
-	{"enable", "<plugin> [...] | [--all] [--offline] [--online]", "adds plugins to enabled_plugins, and starts them", 0, -1, 0, unconnected, enablePlugins},
-	{"disable", "<plugin> [...] | [--all] [--offline] [--online]", "removes plugins from enabled_plugins, and stops them", 0, -1, 0, unconnected, disablePlugins},
-	{"set", "[<plugin> ...] [--offline] [--online]", "replaces the plugins in enabled_plugins", 0, -1, 0, unconnected, setPlugins},
+	{"enable", "<plugin> [...] | [--all] [--offline] [--online]", "adds plugins to enabled_plugins, and starts them", 0, -1, 0, unconnected, inTurn(enablePlugins)},
+	{"disable", "<plugin> [...] | [--all] [--offline] [--online]", "removes plugins from enabled_plugins, and stops them", 0, -1, 0, unconnected, inTurn(disablePlugins)},
+	{"set", "[<plugin> ...] [--offline] [--online]", "replaces the plugins in enabled_plugins", 0, -1, 0, unconnected, inTurn(setPlugins)},
 	{"version", "", "shows the version of RabbitMQ that this program behaves as", 0, 0, 0, unconnected, printVersion},
 }
 
@@ -134,7 +134,7 @@ func (x *ctl) choosePlugins(ctx context.Context, doing string, args []string) (*
 	return p, nil
 }
 
-// pluginName matches the names that need no quotes in the file.
+// pluginName matches the names that a plugin of RabbitMQ can have.
 var pluginName = base.LazyRegexp(`^rabbitmq_[a-z0-9_]+$`)
 
 // checkAdded checks for plugins that MirrorMQ lacks. It refuses to add such a plugin to a running

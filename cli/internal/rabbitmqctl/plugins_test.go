@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
@@ -34,6 +35,7 @@ func TestPluginsAreEditedWithoutABroker(t *testing.T) {
 		{"[rabbitmq_stream_management].", "is_enabled --offline rabbitmq_stream", 0, "", "[rabbitmq_stream_management]."},
 		{both, "is_enabled --offline rabbitmq_web_dispatch", 0, "", both},
 		{"[].", "enable --online rabbitmq_management", exitUnavailable, "no broker", "[]."},
+		{"['my-plugin','Other'].", "enable rabbitmq_mqtt", 0, "", "['Other','my-plugin',rabbitmq_mqtt].\n"},
 		{"[].", "enable a]b", exitFailed, "not found", "[]."},
 		{"[broken", "enable rabbitmq_management", exitBadData, path, "[broken"},
 	} {
@@ -42,6 +44,22 @@ func TestPluginsAreEditedWithoutABroker(t *testing.T) {
 		if text, err := os.ReadFile(path); string(text) != c.after {
 			t.Errorf("%s: the file has %q (%v), want %q", c.line, text, err, c.after)
 		}
+	}
+}
+
+func TestCommandsAtTheSameTimeKeepEachOthersPlugins(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("MIRRORMQ_DATA", dir)
+	t.Setenv("MIRRORMQ_RABBITMQ_CONFIG", dir)
+	names := []string{"rabbitmq_mqtt", "rabbitmq_prometheus", "rabbitmq_shovel", "rabbitmq_stomp", "rabbitmq_stream"}
+	for range 10 {
+		run(t, "rabbitmq-plugins disable --all").Want(t, exit.OK)
+		var commands sync.WaitGroup
+		for _, name := range names {
+			commands.Go(func() { run(t, "rabbitmq-plugins enable "+name) })
+		}
+		commands.Wait()
+		run(t, "rabbitmq-plugins -q list -E -m").WantOut(t, strings.Join(names, "\n")+"\n")
 	}
 }
 
