@@ -19,6 +19,7 @@ const requests = `GET:/ HEAD:/ GET:/index.html GET:/favicon.ico GET:/api GET:/ap
 	GET:/api/health/checks/is-in-service GET:/api/health/checks/ready-to-serve-clients GET:/api/health/checks/reached-target-cluster-size
 	GET:/api/health/checks/below-node-connection-limit GET:/api/health/checks/metadata-store/initialized
 	GET:/api/health/checks/node-is-quorum-critical GET:/api/health/checks/protocol-listener/amqp GET:/api/health/checks/protocol-listener/mqtt
+	GET:/api/health/checks/protocol-listener/amqp,mqtt
 	GET:/api/health/checks/port-listener/1 GET:/api/health/checks/certificate-expiration/1/months`
 
 // metricsRequests does the same for the port of Prometheus.

@@ -150,16 +150,18 @@ func (s *healthHandlers) checkPort(args []string) object {
 	return object{"port": wanted}
 }
 
-// checkProtocol passes if any protocol in a comma-separated list has a listener. It accepts
+// checkProtocol passes if each protocol in a comma-separated list has a listener. It accepts
 // RabbitMQ's aliases.
 func (s *healthHandlers) checkProtocol(args []string) object {
 	protocols := views(s.source.Node().Listeners, func(l *apitypes.Listener) string { return l.Protocol })
-	for wanted := range strings.SplitSeq(args[0], ",") {
-		if name := protocolconf.FindListener(wanted).Name; slices.Contains(protocols, name) {
-			return object{"protocol": name}
-		}
+	wanted := strings.Split(args[0], ",")
+	missing := slices.DeleteFunc(slices.Clone(wanted), func(name string) bool {
+		return slices.Contains(protocols, protocolconf.FindListener(name).Name)
+	})
+	if len(missing) > 0 {
+		return failed("No active listener", "missing", strings.Join(missing, ","), "protocols", protocols)
 	}
-	return failed("No active listener", "missing", args[0], "protocols", protocols)
+	return object{"protocol": protocolconf.FindListener(wanted[0]).Name, "protocols": protocols} // RabbitMQ 3 has the first field, and 4.2 the second.
 }
 
 func (s *healthHandlers) checkCertificates(args []string) object {

@@ -29,9 +29,10 @@ func TestHealthChecksSayWhatIsWrong(t *testing.T) {
 	check(checks+"port-listener/5671", 503, `"missing":5671,"ports":[5672]`)
 	check(checks+"protocol-listener/amqp091", 200, `"protocol":"amqp"`)
 	check(checks+"protocol-listener/web-stomp", 503, `"missing":"web-stomp"`)
-	check(checks+"protocol-listener/stomp,amqp", 200, `"protocol":"amqp"`)
+	check(checks+"protocol-listener/stomp,amqp", 503, `"missing":"stomp"`)
 	f.node.Listeners = append(f.node.Listeners, apitypes.Listener{Protocol: "http/web-mqtt"})
 	check(checks+"protocol-listener/web-mqtt", 200, `"protocol":"http/web-mqtt"`)
+	check(checks+"protocol-listener/amqp,web-mqtt", 200, `"protocols":["amqp","http/web-mqtt"]`)
 	f.node.Listeners = f.node.Listeners[:len(f.node.Listeners)-1]
 	check(checks+"protocol-listener/amqps", 503, `"missing":"amqps","protocols":["amqp"]`)
 	check(checks+"certificate-expiration/1/months", 200, "ok")
