@@ -60,7 +60,9 @@ func TestAChannelsCountsHaveTheLabelsOfExchangeAndQueue(t *testing.T) {
 		{"channel_messages_published_total", `exchange="amq.direct",vhost="/"`, 3},
 		{"channel_messages_confirmed_total", `exchange="amq.direct",vhost="/"`, 3},
 		{"channel_messages_unroutable_dropped_total", `exchange="amq.topic",vhost="/"`, 1},
+		{"channel_get_total", `queue="q",vhost="/"`, 2},
 		{"queue_messages_ready", `queue="q",vhost="/"`, 1},
+		{"queue_consumer_utilisation", `queue="q",vhost="/"`, 0},
 	} {
 		awaitSeries(t, b, "/metrics", "rabbitmq_"+want.metric, want.labels, want.value)
 	}
