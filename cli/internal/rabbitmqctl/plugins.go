@@ -126,6 +126,10 @@ func (x *ctl) choosePlugins(ctx context.Context, doing string, args []string) (*
 	if err != nil {
 		return nil, err
 	}
+	if local, err := localAccess(); err == nil && p.online && p.path != "" && local.Broker != x.broker {
+		return nil, fail(exitUnavailable, "MIRRORMQ_API leads to %s, but %s belongs to %s: unset the variable, or run the command on the other broker's machine",
+			x.broker, p.path, local.Broker)
+	}
 	if x.has("all") {
 		x.say("%s ALL plugins on node %s", doing, x.broker)
 	} else {

@@ -243,3 +243,13 @@ func TestAPluginThatIsEnabledDuringTheStartRuns(t *testing.T) {
 	first.Stderr.WaitFor(t, "broker is ready")
 	stomptest.Dial(t, n.at[stompKey]).Login()
 }
+
+func TestOneBrokersFileIsNotChangedForAnotherBroker(t *testing.T) {
+	n := startNode(t, "", stompKey)
+	defer n.End(t)
+	run(t, "rabbitmq-plugins enable rabbitmq_stomp").Want(t, exit.OK)
+	_, other := clitest.StartBroker(t)
+	t.Setenv("MIRRORMQ_API", other)
+	run(t, "rabbitmq-plugins disable rabbitmq_stomp").Want(t, exitUnavailable, "MIRRORMQ_API leads to")
+	run(t, "rabbitmq-plugins is_enabled --offline rabbitmq_stomp").Want(t, exit.OK)
+}
