@@ -42,7 +42,7 @@ func inTurn(change action) action {
 		if listed.Path == "" {
 			return change(ctx, x, args)
 		}
-		// Lock the directory, because the file may be missing. Where that is impossible, as on Windows, go on without.
+		// Lock the directory, because the file may be missing. If the system has no such lock, go on without it.
 		dir, err := files.Open(files.OS, filepath.Dir(listed.Path))
 		if err != nil {
 			return change(ctx, x, args)
