@@ -1,6 +1,8 @@
 package apicommands
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -108,8 +110,28 @@ func relocateQueue(c *cli.Context) error {
 	return ui.Report(c, move, "queue %s is in group %d", args[0], n)
 }
 
-// awaitRelocation asks for a move, and repeats the request for as long as the answer is that the copying goes on.
+// awaitRelocation asks for a move, and waits for its end. The timeout also ends a request that a broker is holding.
 func awaitRelocation(c *cli.Context, move apitypes.Relocation) error {
+	limit, timed := c.Duration("timeout"), *c
+	if limit > 0 {
+		ctx, cancel := context.WithTimeout(c.Context, limit)
+		defer cancel()
+		timed.Context = ctx
+	}
+	hasBegun, err := repeatRelocation(&timed, move)
+	const hint = "run the command again to go on waiting"
+	switch {
+	case err == nil || !errors.Is(timed.Context.Err(), context.DeadlineExceeded):
+		return err
+	case hasBegun:
+		return exit.Errorf(exit.Timeout, hint, "the messages of queue %s are still being copied after %v", move.Queue, limit)
+	}
+	return exit.Errorf(exit.Timeout, hint, "the move of queue %s has not ended after %v; if it has begun, it goes on", move.Queue, limit)
+}
+
+// repeatRelocation repeats the request for a move for as long as the answer is that the copying goes on. It reports
+// whether it has got such an answer.
+func repeatRelocation(c *cli.Context, move apitypes.Relocation) (hasBegun bool, err error) {
 	var answer apitypes.Relocation
 	o := clusterChange{
 		path: "move", body: move, answer: &answer, what: "queue " + move.Queue + " moves",
@@ -119,14 +141,11 @@ func awaitRelocation(c *cli.Context, move apitypes.Relocation) error {
 	for {
 		answer = apitypes.Relocation{}
 		if _, err := o.do(c); err != nil || !answer.IsCopying {
-			return err
+			return hasBegun, err
 		}
-		waited := time.Since(began).Round(time.Second)
-		if limit := c.Duration("timeout"); limit > 0 && waited >= limit {
-			return exit.Errorf(exit.Timeout, "run the command again to go on waiting",
-				"the messages of queue %s are still being copied after %v", move.Queue, waited)
-		}
+		hasBegun = true
 		if !c.Bool("json") {
+			waited := time.Since(began).Round(time.Second)
 			fmt.Fprintf(c.App.ErrWriter, "still copying the messages of queue %s, after %v\n", move.Queue, waited)
 		}
 	}

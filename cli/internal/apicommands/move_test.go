@@ -18,6 +18,7 @@ import (
 type copyingBroker struct {
 	copying  int32 // how many requests get that answer
 	failure  string
+	holds    bool // later requests get no answer
 	requests atomic.Int32
 }
 
@@ -35,6 +36,8 @@ func (b *copyingBroker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-time.After(10 * time.Millisecond) // A broker takes seconds.
 		move.IsCopying = true
 		w.WriteHeader(http.StatusAccepted)
+	case b.holds:
+		<-r.Context().Done()
 	case b.failure != "":
 		w.WriteHeader(http.StatusConflict)
 		_ = json.NewEncoder(w).Encode(apitypes.ErrorAnswer{Error: "refused", Reason: b.failure})
@@ -72,6 +75,12 @@ func TestMoveQueueStopsWaitingAtItsTimeout(t *testing.T) {
 	t.Parallel()
 	b := &copyingBroker{copying: 1000}
 	clitest.Run(t, "", b.serve(t, "--timeout", "1s")...).Want(t, exit.Timeout, "are still being copied after 1s", "run the command again")
+}
+
+func TestMoveQueueDoesNotWaitForAnAnswerBeyondItsTimeout(t *testing.T) {
+	t.Parallel()
+	b := &copyingBroker{holds: true}
+	clitest.Run(t, "", b.serve(t, "--timeout", "200ms")...).Want(t, exit.Timeout, "has not ended after 200ms", "run the command again")
 }
 
 func TestMoveQueueSaysWhyTheMoveWasGivenUp(t *testing.T) {
