@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 const (
@@ -144,6 +145,10 @@ func hasLostLead(ctx context.Context, err error) bool {
 
 // giveUp ends a move, and records why. REQUIRES: the queue is not held in the given epoch.
 func (m *Mover) giveUp(ctx context.Context, q *topology.Queue, epoch uint64, why error) error {
+	if errors.Is(why, queue.ErrNoQueue) { // A deletion reaches the group before the topology. That is no failure.
+		_, err := m.setMove(ctx, q.ID, epoch, topology.Move{})
+		return err
+	}
 	if errors.Is(why, context.DeadlineExceeded) {
 		why = errSlow
 	}

@@ -56,7 +56,8 @@ type RelocatorConfig struct {
 type Relocator struct{ RelocatorConfig }
 
 // RelocateQueues moves queues to the given group, and returns those that have arrived. It skips streams, and queues that
-// are in memory, are moving elsewhere, or are already at the destination. If any queue has arrived, there is no error.
+// are in memory, are moving elsewhere, are deleted meanwhile, or are already at the destination. If any queue has
+// arrived, there is no error.
 //
 // Errors: ErrNotNow; ErrUnderWay if ctx ends after the moves have begun.
 func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) (arrived []entry.QueueID, err error) {
@@ -76,7 +77,7 @@ func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to 
 			case q.Move.To == to:
 				ended = false
 			default:
-				failure = cmp.Or(q.Move.Failure, errOvertaken.Error())
+				failure = cmp.Or(q.Move.Failure, failure)
 			}
 		}
 		return ended

@@ -163,6 +163,16 @@ func TestNoMoveBeginsWhileABrokerIsAway(t *testing.T) {
 	})
 }
 
+// A deletion takes the queue from its group first, and from the topology afterwards.
+func TestAMoveThatMeetsADeletionIsNoFailure(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		u.Submit(u.q.Group, queue.AppendDelete(nil, u.q.ID, false))
+		if err := u.move(); err != nil {
+			t.Errorf("the move returned %v, want it to skip the queue", err)
+		}
+	})
+}
+
 func TestAnAbandonedHoldIsCancelledOnceItIsOverdue(t *testing.T) {
 	runMoveTest(t, func(t *testing.T, u *moveTest) {
 		began := time.Now()
