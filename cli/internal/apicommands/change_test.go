@@ -114,6 +114,7 @@ func TestCommandsWaitForClusterChanges(t *testing.T) {
 		{"move group 2", nil, exit.Usage, "needs the names of the brokers", ""},
 		{"move queue orders 3", []apitypes.Cluster{viewOf(0)}, exit.OK, "queue orders is in group 3", `move {"vhost":"/","queue":"orders","group":3}`},
 		{"move queues", []apitypes.Cluster{viewOf(0), spreading, viewOf(0)}, exit.OK, "are spread over 2 groups", `spread {}`},
+		{"move queues", []apitypes.Cluster{viewOf(0), spreading, {Name: "b1", QueuesToSpread: 3}}, exit.OK, "the groups are still uneven", `spread {}`},
 		{"move queues orders 3", nil, exit.Usage, "unexpected argument", ""},
 		{"move queue orders", nil, exit.Usage, "the number of a group", ""},
 		{"move queue orders three", nil, exit.Usage, `"three": a queue group's number`, ""},

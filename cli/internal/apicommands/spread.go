@@ -25,6 +25,9 @@ func spreadQueues(c *cli.Context) error {
 	if err != nil {
 		return exit.IfNotFound(err, "upgrade all brokers first", "the broker's release can't spread queues on command")
 	}
+	if v.QueuesToSpread > 0 {
+		ui.Say(c, "warning: the groups are still uneven; the brokers' logs name the queues whose moves were given up")
+	}
 	groups := queueGroups(v)
 	return ui.Report(c, apitypes.ClusterSettings{Groups: groups}, "the queues that can move are spread over %s", ui.Plural(groups, "group"))
 }

@@ -23,6 +23,9 @@ const (
 	spreadPause    = 10 * time.Second
 	// maxSpread limits how many queues move together, because each takes room in two groups meanwhile.
 	maxSpread = 32
+	// maxAttempts is how many moves of one queue may be given up before the spreading leaves it in its group. Each
+	// attempt may pause the queue's clients, or fill a disk until its alarm blocks all publishers.
+	maxAttempts = 3
 )
 
 // Spreader owns the choice of the queues that change groups to make the groups even. Set all its exported fields.
@@ -33,8 +36,9 @@ type Spreader struct {
 	Layout    *placement.Layout
 	Relocator *Relocator
 
-	// failed has the queues whose moves were given up. Other queues come first, so that these don't hold the rest up.
-	failed map[entry.QueueID]bool
+	// failed counts each queue's moves that have begun, and were given up. Other queues come first, so that these don't
+	// hold the rest up.
+	failed map[entry.QueueID]int
 }
 
 // Spread runs until the broker stops. It evens out the groups' queue counts while this broker leads the topology
@@ -46,7 +50,9 @@ func (sp *Spreader) Spread() {
 	for sp.Topology.Await(sp.Context, isSpreading) == nil && base.Sleep(sp.Context, pause) == nil {
 		pause = spreadInterval
 		leader, _ := sp.Gateways.Get(entry.Topology).Known()
-		if leader == sp.Layout.Self() && !sp.SpreadSome() {
+		if leader != sp.Layout.Self() {
+			sp.failed = nil // Another broker may end this spreading, and the counts must not outlast it.
+		} else if !sp.SpreadSome() {
 			pause = spreadPause
 		}
 	}
@@ -58,7 +64,7 @@ func (sp *Spreader) SpreadSome() bool {
 	if members == nil || !members.Spreading {
 		return true
 	}
-	var queues []entry.QueueID
+	var queues []*topology.Queue
 	var to entry.GroupID
 	// members.Groups includes the topology, which has no queues.
 	isBusy := false
@@ -78,12 +84,12 @@ func (sp *Spreader) SpreadSome() bool {
 	if len(queues) == 0 { // The candidates' earlier relocations must end first.
 		return true
 	}
-	relocated, err := sp.Relocator.RelocateQueues(sp.Context, queues, to)
-	for _, id := range queues {
-		if !slices.Contains(relocated, id) {
-			base.Put(&sp.failed, id, true)
-		}
+	var ids []entry.QueueID
+	for _, q := range queues {
+		ids = append(ids, q.ID)
 	}
+	relocated, err := sp.Relocator.RelocateQueues(sp.Context, ids, to)
+	sp.countFailures(queues)
 	if errors.Is(err, errAway) { // A broker is unreachable. Log nothing: the command "status" shows that.
 		return false
 	}
@@ -93,6 +99,22 @@ func (sp *Spreader) SpreadSome() bool {
 	}
 	sp.Logger.Info("moved queues to even out the groups", "queues", len(relocated), "to", to)
 	return true
+}
+
+// countFailures takes the records of some queues from before their moves. A move that was refused before it began has
+// cost nothing, so it doesn't count.
+func (sp *Spreader) countFailures(queues []*topology.Queue) {
+	for _, before := range queues {
+		q := sp.Topology.QueueByID(before.ID)
+		if q == nil || q.Epoch == before.Epoch || q.Move.Failure == "" {
+			continue
+		}
+		base.Put(&sp.failed, q.ID, sp.failed[q.ID]+1)
+		if sp.failed[q.ID] == maxAttempts {
+			sp.Logger.Warn("the spreading leaves a queue in its group: remove the cause, and run mirrormq move queues",
+				"queue", q.Name, "vhost", q.Vhost, "attempts", maxAttempts, "err", q.Move.Failure)
+		}
+	}
 }
 
 // endSpreading records that the queues are spread, by clearing the flag Spreading. The topology refuses the new
@@ -133,9 +155,12 @@ func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
 
 // toSpread chooses queues of the group with the largest surplus, and returns them with the group that lacks the
 // most. The destination is 0 if no move would make the groups more even. The list is empty while all candidates
-// are still being relocated. It has the queues of the set "last" only if the others are too few.
-func toSpread(s *topology.State, groups int, last map[entry.QueueID]bool) (queues []entry.QueueID, to entry.GroupID) {
+// are still being relocated. It has queues whose moves have failed only if the others are too few.
+func toSpread(s *topology.State, groups int, failed map[entry.QueueID]int) (queues []*topology.Queue, to entry.GroupID) {
 	movable := movableQueues(s.Registry().All(), groups)
+	for i := range movable {
+		movable[i] = slices.DeleteFunc(movable[i], func(q *topology.Queue) bool { return failed[q.ID] >= maxAttempts })
+	}
 	surplus := surpluses(queueCounts(s, groups), movable)
 	most, least := slices.Max(surplus), slices.Min(surplus)
 	if most == 0 {
@@ -143,10 +168,10 @@ func toSpread(s *topology.State, groups int, last map[entry.QueueID]bool) (queue
 	}
 	shortfall := -least
 	batchSize := min(most, shortfall, maxSpread)
-	for _, takesLast := range [...]bool{false, true} {
+	for failures := range maxAttempts {
 		for _, q := range movable[slices.Index(surplus, most)] {
-			if last[q.ID] == takesLast && !q.IsMoving() && len(queues) < batchSize {
-				queues = append(queues, q.ID)
+			if failed[q.ID] == failures && !q.IsMoving() && len(queues) < batchSize {
+				queues = append(queues, q)
 			}
 		}
 	}
