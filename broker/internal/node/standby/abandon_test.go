@@ -82,3 +82,16 @@ func TestAHaltOutlastsReadingsButNotItsTime(t *testing.T) {
 		}
 	})
 }
+
+func TestTheQuestionCountsTheEntriesThatAreBeingSynced(t *testing.T) {
+	for syncTime, want := range map[time.Duration]uint64{10 * time.Millisecond: 5, time.Minute: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			b := startCompleteStandby(t)
+			b.disk.SetSyncTime(func() time.Duration { return syncTime })
+			b.receive(2, 5)
+			if got := b.describeGroups(t.Context(), cutAt(2, 2), 2)[1].End.Index; got != want {
+				t.Errorf("with syncs of %v, the group ends at entry %d, want %d", syncTime, got, want)
+			}
+		})
+	}
+}

@@ -5,14 +5,27 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
+// syncPatience bounds the wait for the disk to sync the logs' last entries.
+const syncPatience = 2 * time.Second
+
 // describeGroups says how much of each group this standby's disk has now.
 func (s *Site) describeGroups(ctx context.Context, cut *entry.Cut, groups int) []entry.TakenGroup {
+	ends := make(map[entry.GroupID]entry.Position)
+	for g := range entry.GroupID(groups) {
+		_, ends[g], _ = s.Log.Bounds(g)
+	}
+	// While messages arrive, a log's end is seldom synced. Without the wait, a busy group would look as old as the cut.
+	brief, cancel := context.WithTimeout(ctx, syncPatience)
+	defer cancel()
+	_ = base.Await(brief, s.cluster.NextProgress, func() bool { return s.storesAll(brief, ends) }) // Each group is checked below.
+
 	taken := make([]entry.TakenGroup, groups)
 	for g := range entry.GroupID(groups) {
-		_, end, _ := s.Log.Bounds(g)
+		end := ends[g]
 		if !s.storesEntry(ctx, g, end) { // A loss of power could still take it.
 			end = cut.NeedOf(g)
 		}
