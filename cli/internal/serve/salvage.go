@@ -81,17 +81,39 @@ func salvage(c *cli.Context, path string) error {
 
 func findTakeover(c *cli.Context, survivors []*broker.Survivor) (*broker.Takeover, error) {
 	for _, s := range survivors {
-		if t, err := s.Takeover(); t != nil || err != nil {
-			return t, err
+		recorded, err := s.Takeover()
+		if err != nil {
+			return nil, err
+		}
+		if recorded != nil {
+			return withEnds(c, recorded), nil
 		}
 	}
+	return askForTakeover(c, survivors[0].ID, survivors[0].Broker)
+}
+
+// withEnds completes a record of release 0.6.0, if the operator has named the promoted site. Such a record lacks the
+// ends of the standby's logs, so a salvage would also save the messages that crossed after the cut.
+func withEnds(c *cli.Context, recorded *broker.Takeover) *broker.Takeover {
+	isNamed := c.IsSet("url") || c.IsSet("api")
+	if len(recorded.Groups) > 0 || !isNamed {
+		return recorded
+	}
+	if whole, err := askForTakeover(c, recorded.From, ""); err == nil {
+		return whole
+	}
+	return recorded // It costs duplicates, but no message.
+}
+
+// askForTakeover asks the promoted site how it has replaced a cluster. An error calls that cluster by a broker's name.
+func askForTakeover(c *cli.Context, cluster uint64, name string) (*broker.Takeover, error) {
 	var promoted apitypes.Cluster
 	if err := api.Call(c, http.MethodGet, "cluster", nil, &promoted); err != nil {
 		return nil, fmt.Errorf("asking the promoted site how much it has: %w", err)
 	}
-	i := slices.IndexFunc(promoted.Takeovers, func(t broker.Takeover) bool { return t.From == survivors[0].ID })
+	i := slices.IndexFunc(promoted.Takeovers, func(t broker.Takeover) bool { return t.From == cluster })
 	if i < 0 {
-		return nil, exit.Errorf(exit.Refused, "name the promoted site with --url", "the cluster of %s has not taken over from the cluster of %s", promoted.Name, survivors[0].Broker)
+		return nil, exit.Errorf(exit.Refused, "name the promoted site with --url", "the cluster of %s has not taken over from the cluster of %s", promoted.Name, name)
 	}
 	return &promoted.Takeovers[i], nil
 }
