@@ -51,10 +51,14 @@ func (s *Site) checkAbandonment(witness string, isAsked bool) error {
 // stay on that site's disks, so only the end of ctx is an error.
 func (s *Site) fetchRest(ctx context.Context) error {
 	for began := time.Now(); time.Since(began) < restTime; {
-		ends, before := s.haltSite(ctx, haltTime), s.Log.Stats().WrittenBytes
+		ends, refusers := s.haltSite(ctx, haltTime)
+		before := s.Log.Stats().WrittenBytes
 		brief, cancel := context.WithTimeout(ctx, restSilence)
 		err := base.Await(brief, s.cluster.NextProgress, func() bool { return s.storesAll(brief, ends) })
 		cancel()
+		if err == nil && len(refusers) > 0 {
+			s.Logger.Warn("brokers of an earlier release go on confirming until they meet the promoted site: run mirrormq salvage after the promotion", "brokers", refusers)
+		}
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -75,26 +79,30 @@ func (s *Site) storesAll(ctx context.Context, ends map[entry.GroupID]entry.Posit
 	return true
 }
 
-// haltSite halts the reachable active brokers, or ends their halt if d is 0. It returns the ends that they name.
-func (s *Site) haltSite(ctx context.Context, d time.Duration) map[entry.GroupID]entry.Position {
-	ends := make(map[entry.GroupID]entry.Position)
-	for _, a := range s.askActiveSite(ctx, question{Halt: &d}) {
+// haltSite halts the reachable active brokers, or ends their halt if d is 0. It returns the ends that they name, and
+// the brokers that refuse, as those of release 0.6.0 do.
+func (s *Site) haltSite(ctx context.Context, d time.Duration) (ends map[entry.GroupID]entry.Position, refusers []string) {
+	ends = make(map[entry.GroupID]entry.Position)
+	names := s.Layout.Names()
+	for i, a := range s.askAll(ctx, names, question{Halt: &d}) {
+		if a.Refusal != "" {
+			refusers = append(refusers, names[i])
+		}
 		maps.DeleteFunc(a.Ends, func(g entry.GroupID, end entry.Position) bool { return end.Compare(ends[g]) < 0 }) // Two brokers may claim a group.
 		maps.Copy(ends, a.Ends)
 	}
-	return ends
+	return ends, refusers
 }
 
 // dismissSite tells the reachable active brokers of this standby's promotion. The others learn of it when they ask.
 func (s *Site) dismissSite(ctx context.Context, successor *memberlist.Members) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // A stopping broker may never answer.
 	defer cancel()
-	s.askActiveSite(ctx, question{Promoted: successor})
+	s.askAll(ctx, s.Layout.Names(), question{Promoted: successor})
 }
 
-// askActiveSite asks all reachable active brokers at once. A broker that fails leaves its answer empty.
-func (s *Site) askActiveSite(ctx context.Context, q question) []answer {
-	names := s.Layout.Names()
+// askAll asks the named brokers at once. A broker that fails or can't be reached leaves its answer empty.
+func (s *Site) askAll(ctx context.Context, names []string, q question) []answer {
 	answers := make([]answer, len(names))
 	var asking sync.WaitGroup
 	for i, name := range names {

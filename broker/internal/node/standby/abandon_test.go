@@ -3,6 +3,8 @@ package standby
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -63,6 +65,17 @@ func TestAnAbandonedSiteSendsItsRestBeforeItIsDismissed(t *testing.T) {
 		if r := b.stored(); r.Promoted == nil || r.Promoted.Takeover.Groups[0].End.Index != 5 || !isDismissed.Load() {
 			t.Errorf("the record is %+v, and the site is dismissed: %v; want a promotion with entry 5", r, isDismissed.Load())
 		}
+	})
+}
+
+func TestABrokerThatRefusesItsHaltIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logged strings.Builder
+		b := newStuckStandby(t, abandonAfter)
+		b.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		b.others = func(context.Context, string, question) answer { return answer{Refusal: "unknown question"} }
+		testsupport.Must(t, b.fetchRest(t.Context()))
+		testsupport.ExpectText(t, "the log", logged.String(), `run mirrormq salvage after the promotion" brokers=[b1]`)
 	})
 }
 
