@@ -58,3 +58,8 @@ func TestLostEntriesHaveAnExitCodeAndARemedy(t *testing.T) {
 		}
 	}
 }
+
+func TestALostBrokerIsNotToldToVoteAcrossTheSites(t *testing.T) {
+	_, hint := startAdvice(broker.ErrLost)
+	testsupport.ExpectText(t, "the hint", hint, "--standby")
+}

@@ -174,7 +174,7 @@ func startAdvice(err error) (code int, hint string) {
 	case errors.As(err, new(broker.Superseded)):
 		return exit.Refused, "save those messages with mirrormq salvage --data DIR FILE. Then empty the data directory, and run mirrormq serve --standby --join"
 	case errors.Is(err, broker.ErrLost):
-		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory"
+		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory; add --standby if they are at another site"
 	case errors.Is(err, broker.ErrDefinitions):
 		return exit.Usage, "nothing in the file was applied"
 	case errors.Is(err, log.ErrLocked):

@@ -80,11 +80,11 @@ func stopAtNotice(name string, stop context.CancelCauseFunc) func(context.Contex
 	}
 }
 
-// replacedError stops an empty broker that would found a cluster beside a promoted standby.
+// replacedError stops an empty broker that founds a cluster beside a promoted standby.
 type replacedError struct{ standby string }
 
 func (e replacedError) Error() string {
-	return fmt.Sprintf("this broker founds no cluster, because the standby %s was promoted in place of the one at this address", e.standby)
+	return fmt.Sprintf("this broker serves nobody, because the standby %s was promoted in place of its former cluster", e.standby)
 }
 
 func (replacedError) Unwrap() error { return placement.ErrLost }

@@ -50,11 +50,21 @@ func (m *Member) absentStandbys() (addresses []string) {
 
 // endLost stops this broker, because a new cluster has taken the place of this broker's cluster. The argument is
 // the new cluster's member list, or nil if the answer came from release 0.5.0. If that list records a takeover of
-// this broker's cluster, a standby was promoted. Otherwise an operator has run "mirrormq recover".
+// this broker's cluster, a standby was promoted. Otherwise whyLost gives the reason.
 func (m *Member) endLost(successor *memberlist.Members) {
 	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {
 		m.OnTakeover(successor)
 	} else {
-		m.Life.Fail(placement.ErrLost)
+		m.Life.Fail(whyLost(m.Layout.Members(), successor))
 	}
+}
+
+// whyLost explains the end of a cluster that no standby has taken over. Usually an operator has run "mirrormq
+// recover". But through external NATS, a promoted site also answers the empty founders that have replaced its former
+// site, because they have the same raft ids.
+func whyLost(own, successor *memberlist.Members) error {
+	if successor != nil && successor.Takeover != nil && own.Takeover == nil {
+		return replacedError{successor.Takeover.Broker}
+	}
+	return placement.ErrLost
 }
