@@ -102,6 +102,24 @@ func TestAPlannedSwitchLosesNothing(t *testing.T) {
 	})
 }
 
+// One probe serves a pod in both roles, so a switch needs no other values for the chart.
+func TestTheProbePassesAStandbyButNoBrokerWithoutAMajority(t *testing.T) {
+	playScene(t, 0, sitesPlan(1), func(r *run) {
+		s := newSites(r, 1, 0)
+		r.playPhases(r.prepare, s.startStandbys, s.checkProbe)
+	})
+}
+
+func (s *sites) checkProbe() error {
+	probe := func(h *host) error { return s.Request(h.Broker, "", http.MethodGet, "/readyz?or=standby", nil, nil) }
+	err := errors.Join(probe(s.active[0]), probe(s.standby[0]),
+		expectRefusal("a load balancer's probe of the standby", s.readiness(s.standby[0]), "is a standby"))
+	s.active[1].burn()
+	s.active[2].burn()
+	s.wait(10 * time.Second)
+	return errors.Join(err, probe(s.standby[0]), expectRefusal("the probe of a broker without a majority", probe(s.active[0]), "no majority"))
+}
+
 func TestASwitchIsCalledOffIfItsLostBrokerIsRemoved(t *testing.T) {
 	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
 		playScene(t, seed, sitesPlan(1), func(r *run) {
