@@ -254,7 +254,7 @@ func TestARestoreFindsTheUnackedMessagesOfAMovedQueue(t *testing.T) {
 	bt.Call[*amqp.BasicConsumeOk](c.watcher, &amqp.BasicConsume{Queue: "q"})
 	c.watcher.Delivery()
 	c.move()
-	testsupport.ExpectText(t, "the restore", bt.RestoreTo(t, c.broker, "", saved, 409), "has 1 messages")
+	testsupport.ExpectText(t, "the restore", bt.RestoreTo(t, c.broker, "", saved, 409), "has 1 message. ")
 }
 
 // A backup catches up with the topology before and after it captures the groups. Here the queue switches

@@ -48,7 +48,7 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 
 	to, other := clitest.StartBroker(t)
 	clitest.Run(t, streamed, "restore", "-", "--api", other).Want(t, exit.OK, "restored 3 messages, ", " in 1 new queue")
-	clitest.Run(t, "", "restore", file, "--api", other).Want(t, exit.Refused, `queue "a" in vhost "/" has 3 messages`)
+	clitest.Run(t, "", "restore", file, "--api", other).Want(t, exit.Refused, `queue "a" in vhost "/" has 3 messages`, "restore with --append")
 	r := clitest.Run(t, "", "restore", file, "--append", "--json", "--api", other).Want(t, exit.OK)
 	if !strings.Contains(r.Stdout, `"messages": 4`) {
 		t.Errorf("the result is %s, want 4 messages", r.Stdout)

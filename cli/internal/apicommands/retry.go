@@ -129,7 +129,7 @@ func retryInBatches(c *cli.Context, queue string, drops dropWatch) error {
 	}
 	var done retried
 	var moved atomic.Int64
-	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return fmt.Sprintf("%d messages moved", moved.Load()) })
+	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return ui.Plural(moved.Load(), "message") + " moved" })
 	err := eachPart(c, path, func(part *apitypes.Moved) {
 		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.WithoutQueue, done.Refused+part.Refused
 		moved.Store(int64(done.Moved))

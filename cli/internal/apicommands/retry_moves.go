@@ -64,7 +64,7 @@ func startMove(c *cli.Context, queue string) (*apitypes.Move, error) {
 func awaitMove(c *cli.Context, m *apitypes.Move) error {
 	var moved atomic.Int64
 	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string {
-		return fmt.Sprintf("%d messages moved (Ctrl-C stops the move; closing the terminal doesn't)", moved.Load())
+		return ui.Plural(moved.Load(), "message") + " moved (Ctrl-C stops the move; closing the terminal doesn't)"
 	})
 	err := followMove(c, m, &moved)
 	bar.Stop()

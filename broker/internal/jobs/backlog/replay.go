@@ -157,7 +157,7 @@ func (j *replayJob) acquire(ctx context.Context, running chan<- struct{}) error 
 // may have made the same binding, and may rely on it.
 func (j *replayJob) checkAlarm(ctx context.Context) error {
 	if alarm := j.AwaitAlarm(ctx); alarm != "" {
-		return amqp.PreconditionFailed("%s: the new binding got only %d messages of the recent history: unbind, and bind again later", alarm, j.arrived).
+		return amqp.PreconditionFailed("%s: the new binding got only %s of the recent history: unbind, and bind again later", alarm, base.Plural(j.arrived, "message")).
 			OfKind(amqp.KindAlarm)
 	}
 	return nil

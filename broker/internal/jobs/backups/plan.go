@@ -39,6 +39,8 @@ type plan struct {
 	tighter  []*room
 	// conflicts describes the objects that exist but differ from the backup.
 	conflicts []string
+	// hasMessages says that a conflict is a queue with messages, which the option Append permits.
+	hasMessages bool
 }
 
 // maxConflicts bounds the conflicts listed in an error.
@@ -48,7 +50,11 @@ func (p *plan) err() error {
 	if len(p.conflicts) == 0 {
 		return nil
 	}
-	return apitypes.Refused("nothing was changed, since these objects exist and differ from the backup: %s", p.listConflicts())
+	advice := ""
+	if p.hasMessages {
+		advice = ". To add the backup's messages to those of a queue, restore with --append"
+	}
+	return apitypes.Refused("nothing was changed, since these objects exist and differ from the backup: %s%s", p.listConflicts(), advice)
 }
 
 func (p *plan) listConflicts() string {
@@ -242,7 +248,8 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 	})
 	for _, q := range there {
 		if n := found[q]; n > 0 && !q.IsStream() {
-			p.conflict("queue %q in vhost %q has %d messages", q.Name, q.Vhost, n)
+			p.conflict("queue %q in vhost %q has %s", q.Name, q.Vhost, base.Plural(n, "message"))
+			p.hasMessages = true
 		}
 	}
 	return err

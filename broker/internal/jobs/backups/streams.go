@@ -27,7 +27,7 @@ func (s *Store) findUsedStreams(ctx context.Context, p *plan) error {
 			return err
 		}
 		if next > 0 {
-			p.conflict("stream %q in vhost %q has had %d messages, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, next)
+			p.conflict("stream %q in vhost %q has had %s, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, base.Plural(next, "message"))
 		}
 	}
 	return nil

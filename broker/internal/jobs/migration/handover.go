@@ -287,7 +287,7 @@ func (s *session) checkFeeds(ctx context.Context, h *handover, l copier.Link, le
 			case isLeaving && slices.Contains(staying, q.cluster):
 				return fmt.Errorf("both clusters use %s: give this cluster another name", q.text)
 			case isLeaving && q.ready > 0:
-				return fmt.Errorf("%s still has %s", q.text, counted(uint64(q.ready), "message"))
+				return fmt.Errorf("%s still has %s", q.text, base.Plural(uint64(q.ready), "message"))
 			default:
 				leaves, stays = leaves || isLeaving, stays || (!isLeaving && q.consumers > 0)
 			}

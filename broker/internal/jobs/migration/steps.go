@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -221,12 +222,5 @@ func leavingSide(back bool) string {
 }
 
 func clientsRemain(clients int, back bool) string {
-	return fmt.Sprintf("%s still has %s", leavingSide(back), counted(uint64(clients), "client"))
-}
-
-func counted(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%s still has %s", leavingSide(back), base.Plural(clients, "client"))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -190,7 +191,7 @@ func (v *survey) readOld(ctx context.Context, old *oldbroker.Client) error {
 	}
 	for _, x := range exchanges {
 		if x.Delayed > 0 {
-			v.delayed = fmt.Sprintf("exchange '%s' in vhost '%s' holds %s", x.Name, x.Vhost, counted(x.Delayed, "delayed message"))
+			v.delayed = fmt.Sprintf("exchange '%s' in vhost '%s' holds %s", x.Name, x.Vhost, base.Plural(x.Delayed, "delayed message"))
 		}
 	}
 	return err
@@ -204,7 +205,7 @@ func (v *survey) readHere(ctx context.Context, s *session) error {
 		if slices.Contains(s.vhosts, q.Vhost) && !record.IsTemporary() && q.Type != "stream" && !pumps.IsHelper(q.Name) {
 			v.queues = append(v.queues, surveyedQueue{queueKey: queueKey{q.Vhost, q.Name}, ready: q.Ready, unacked: q.Unacked})
 			if q.Delayed > 0 { // A bridge takes these messages when they are due.
-				v.delayed = fmt.Sprintf("%s holds %s", queueKey{q.Vhost, q.Name}, counted(q.Delayed, "delayed message"))
+				v.delayed = fmt.Sprintf("%s holds %s", queueKey{q.Vhost, q.Name}, base.Plural(q.Delayed, "delayed message"))
 			}
 		}
 	}
@@ -234,7 +235,7 @@ func factsOf(v *survey, queues []apitypes.MigrationQueue, complete bool) facts {
 		}
 		bridged[key], f.passed = true, f.passed+passed
 		if consumers > 0 && f.consumed == "" {
-			f.consumed = fmt.Sprintf("%s still has %s at %s", key, counted(uint64(consumers), "consumer"), leavingSide(v.mode.back))
+			f.consumed = fmt.Sprintf("%s still has %s at %s", key, base.Plural(uint64(consumers), "consumer"), leavingSide(v.mode.back))
 		}
 		switch {
 		case q.Checked.IsZero() && q.Problem != "": // The queue may be down for good, so a forced finish must get past it.
@@ -243,12 +244,12 @@ func factsOf(v *survey, queues []apitypes.MigrationQueue, complete bool) facts {
 		case q.Checked.IsZero() && f.uncounted == "":
 			f.uncounted = fmt.Sprintf("%s is not counted yet", key)
 		case ready+q.InFlight > 0 && f.remaining == "":
-			f.remaining = fmt.Sprintf("%s has %s left%s", key, counted(ready+q.InFlight, "message"), because(q.Problem))
+			f.remaining = fmt.Sprintf("%s has %s left%s", key, base.Plural(ready+q.InFlight, "message"), because(q.Problem))
 		case v.listed != nil && !v.listed[key] && !q.Missing && f.remaining == "": // Without statistics, RabbitMQ omits a queue that is down.
 			f.remaining = fmt.Sprintf("%s is missing in the old broker's list of queues, so it may be down: repair it, or delete it", key)
 		}
 		if ready > 0 && q.Problem == "" && f.movable == "" {
-			f.movable = fmt.Sprintf("%s has %s left", key, counted(ready, "message"))
+			f.movable = fmt.Sprintf("%s has %s left", key, base.Plural(ready, "message"))
 		}
 		if q.Checked.Before(f.counted) {
 			f.counted = q.Checked
@@ -265,15 +266,15 @@ func (v *survey) outOfReach(bridged map[queueKey]bool) string {
 	for _, q := range v.queues {
 		switch {
 		case !bridged[q.queueKey] && q.ready+q.unacked > 0:
-			return fmt.Sprintf("%s has %s and no bridge: declare the queue on both sides", q.queueKey, counted(q.ready+q.unacked, "message"))
+			return fmt.Sprintf("%s has %s and no bridge: declare the queue on both sides", q.queueKey, base.Plural(q.ready+q.unacked, "message"))
 		case !bridged[q.queueKey] && q.uncounted:
 			return fmt.Sprintf("%s has no counts and no bridge yet", q.queueKey)
 		case q.unacked > 0:
-			return fmt.Sprintf("%s has %s", q.queueKey, counted(q.unacked, "unacked message"))
+			return fmt.Sprintf("%s has %s", q.queueKey, base.Plural(q.unacked, "unacked message"))
 		case q.held > 0:
-			return fmt.Sprintf("%s holds %s, such as delayed retries, or dead letters that wait for their target", q.queueKey, counted(q.held, "message"))
+			return fmt.Sprintf("%s holds %s, such as delayed retries, or dead letters that wait for their target", q.queueKey, base.Plural(q.held, "message"))
 		case q.ready > 0:
-			return fmt.Sprintf("%s has %s left, as the management API says", q.queueKey, counted(q.ready, "message"))
+			return fmt.Sprintf("%s has %s left, as the management API says", q.queueKey, base.Plural(q.ready, "message"))
 		case q.uncounted:
 			return fmt.Sprintf("%s has no counts in the management API: if that lasts, check the queue yourself, and force the finish", q.queueKey)
 		}
