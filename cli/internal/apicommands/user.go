@@ -81,7 +81,7 @@ func userList(ctx context.Context, c *cli.Context, a *api.Client) error {
 		n := len(rows)
 		for _, p := range permissions {
 			if p.User == u.Name {
-				rows = append(rows, append(slices.Clone(who), ui.PrintableName(p.Vhost), ui.PrintableName(p.Configure), ui.PrintableName(p.Write), ui.PrintableName(p.Read)))
+				rows = append(rows, append(slices.Clone(who), ui.PrintableName(p.Vhost), ui.PrintablePattern(p.Configure), ui.PrintablePattern(p.Write), ui.PrintablePattern(p.Read)))
 			}
 		}
 		if len(rows) == n {

@@ -163,7 +163,8 @@ Examples:
 			case err != nil:
 				return err
 			}
-			return ui.Report(c, p, "user %q may use vhost %q: configure %q, write %q, read %q", name, vhost, p.Configure, p.Write, p.Read)
+			return ui.Report(c, p, "user %q may use vhost %q: configure %s, write %s, read %s",
+				name, vhost, ui.QuotedPattern(p.Configure), ui.QuotedPattern(p.Write), ui.QuotedPattern(p.Read))
 		}),
 	}
 }

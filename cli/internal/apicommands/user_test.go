@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // Changing a user's tags keeps the password, no matter which of RabbitMQ's algorithms hashed it.
@@ -46,6 +47,9 @@ func TestUsersAndVhosts(t *testing.T) {
 	run("secret\n", "user add shop --password-stdin").Want(t, exit.OK, `user "shop" was created`, "mirrormq user permit shop")
 	run("secret\n", "user add shop --password-stdin").Want(t, exit.Refused, `there is a user "shop" already`, "hint: ")
 	publish("shop:secret").Want(t, exit.Refused, "access to vhost '/' refused for user 'shop'")
+	run("", `user permit shop --read ^shop\.`).Want(t, exit.OK, `read "^shop\."`)
+	testsupport.ExpectText(t, "the list", run("", "user list").Stdout, `  ^shop\.`)
+	run("", "user permit shop --read \x1b").Want(t, exit.OK, `read "\x1b"`)
 	clitest.Run(t, "", "user", "permit", "shop", "--configure", "", "--read", "^none$", "--api", api).Want(t, exit.OK, `may use vhost "/"`)
 	publish("shop:secret").Want(t, exit.OK)
 	clitest.Run(t, "", "get", "q", "--url", as("shop:secret")).Want(t, exit.Refused, "read access to queue 'q'")

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/cli/internal/precedence"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
 const policyArguments = "[--vhost <vhost>] [--priority <priority>] [--apply-to <apply-to>] <name> <pattern> <definition>"
@@ -41,7 +42,7 @@ func (k policyKind) list(ctx context.Context, x *ctl, _ []string) error {
 
 func (k policyKind) set(ctx context.Context, x *ctl, args []string) error {
 	priority := cmp.Or(x.options["priority"], "0")
-	x.say("Setting %s %q for pattern %q to \"%s\" with priority %q for vhost %q ...", k.written, args[0], args[1], args[2], priority, x.vhost())
+	x.say("Setting %s %q for pattern %s to \"%s\" with priority %q for vhost %q ...", k.written, args[0], ui.QuotedPattern(args[1]), args[2], priority, x.vhost())
 	if !json.Valid([]byte(args[2])) {
 		return fail(exitUnavailable, "JSON decoding error. Reason: the definition is not JSON")
 	}

@@ -86,6 +86,27 @@ func PrintableName(name string) string {
 	return quoted
 }
 
+// PrintablePattern is like PrintableName, but leaves a regular expression's backslashes single.
+func PrintablePattern(pattern string) string {
+	if pattern != "" && isPrintable(pattern) {
+		return pattern
+	}
+	return strconv.Quote(pattern)
+}
+
+// QuotedPattern puts a regular expression in quotes. Unlike %q, it leaves the backslashes single.
+func QuotedPattern(pattern string) string {
+	if isPrintable(pattern) {
+		return `"` + pattern + `"`
+	}
+	return strconv.Quote(pattern)
+}
+
+// isPrintable reports whether a text needs no escapes, except for its backslashes.
+func isPrintable(text string) bool {
+	return strconv.Quote(text) == `"`+strings.ReplaceAll(text, `\`, `\\`)+`"`
+}
+
 // ShellWord quotes a word for a shell.
 func ShellWord(s string) string { return shell.Word(s) }
 
