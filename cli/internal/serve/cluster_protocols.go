@@ -2,15 +2,21 @@ package serve
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
 // clusterProtocols lists the listeners beside AMQP that a local cluster opens.
 var clusterProtocols = protocolconf.ListenersWhere(func(l protocolconf.Listener) bool { return l.Local.Port != 0 })
+
+// examplesFile lies in a local cluster's directory, and has a command to try for each of clusterProtocols.
+const examplesFile = "clients.txt"
 
 func portFlagOf(l protocolconf.Listener) string { return l.Flag + "-port" }
 
@@ -41,14 +47,23 @@ func firstPort(c *cli.Context, flag string, n int) int {
 	return c.Int(flag)
 }
 
-// welcomeProtocols prints a command to try for each protocol beside AMQP.
+// welcomeProtocols prints the addresses of the protocols beside AMQP. A command to try for each goes into a file,
+// because these commands would fill the screen.
 func (l *localCluster) welcomeProtocols() {
+	l.say("")
+	examples := ""
 	for i, p := range clusterProtocols {
 		addresses := ""
 		for _, b := range l.members() {
 			addresses += " " + b.protocols[i]
 		}
-		l.say("\n%s is at%s. Try:", p.Local.Title, addresses)
-		l.say("   "+p.Local.Try, l.members()[0].protocols[i])
+		l.say("%s is at%s", p.Local.Title, addresses)
+		examples += fmt.Sprintf("# %s\n%s\n\n", p.Local.Title, fmt.Sprintf(p.Local.Try, l.members()[0].protocols[i]))
 	}
+	path := filepath.Join(l.data, examplesFile)
+	if err := os.WriteFile(path, []byte(examples), 0o644); err != nil {
+		l.say("\n%s", examples)
+		return
+	}
+	l.say("For a line to try with each: cat %s", ui.ShellWord(path))
 }

@@ -46,6 +46,7 @@ func (l *localCluster) welcome() {
 	for _, b := range l.members() {
 		l.say("   %s   AMQP %s   HTTP %s   pid %d", b.name, b.amqp, anonymous(b.http), b.pid.Load())
 	}
+	l.welcomeProtocols()
 	l.say("\nSee them in a browser, as user guest with password guest: %s", anonymous(l.members()[0].http))
 	me := ui.ProgramName()
 	l.say("\nTry in another terminal:\n")
@@ -61,7 +62,6 @@ func (l *localCluster) welcome() {
 		l.say("   kill -9 $(%s leader hello --pid)   # another broker takes over", me)
 	}
 	l.say("\nOr give any command one of the addresses: %s status --url %s", me, strings.TrimPrefix(anonymous(l.members()[0].http), "http://"))
-	l.welcomeProtocols()
 	l.say("")
 }
 

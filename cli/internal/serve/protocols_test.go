@@ -7,6 +7,8 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -47,10 +49,22 @@ func TestCheckNamesProtocolsButNotTheirPasswords(t *testing.T) {
 	}
 }
 
+// clusterWithExamples starts a cluster, and returns its commands to try for the protocols beside AMQP.
+func clusterWithExamples(t *testing.T) (*localBrokers, string) {
+	t.Helper()
+	data := t.TempDir()
+	l, path := clusterIn(t, data), filepath.Join(data, examplesFile)
+	if welcome := l.Stderr.WaitFor(t, path); strings.Contains(welcome, "WebSocket") {
+		t.Errorf("want the long commands only in %s, but the welcome has them: %s", path, welcome)
+	}
+	text, err := os.ReadFile(path)
+	testsupport.Must(t, err)
+	return l, string(text)
+}
+
 func TestTheClustersLinesToTryWork(t *testing.T) {
 	t.Parallel()
-	l := clusterAt(t)
-	text := l.Stderr.WaitFor(t, "/ws")
+	l, text := clusterWithExamples(t)
 	stomp, web := regexp.MustCompile(`printf '(.*)' \| curl -s telnet://(\S+)`).FindStringSubmatch(text), regexp.MustCompile(`ws(://[^"]+)`).FindStringSubmatch(text)
 	if stomp == nil || web == nil {
 		t.Fatalf("want a line for STOMP and one for Web STOMP in: %s", text)
@@ -78,7 +92,7 @@ func TestTheClustersLinesToTryWork(t *testing.T) {
 
 func TestTheClustersLinesForMQTTWork(t *testing.T) {
 	t.Parallel()
-	text := clusterAt(t).Stderr.WaitFor(t, `"hex"`)
+	_, text := clusterWithExamples(t)
 	plain, web := regexp.MustCompile(`mosquitto_sub -L mqtt://([^/]+)/news`).FindStringSubmatch(text), regexp.MustCompile(`ws://([^/]+)/ws", "mqtt".*"(\w+)", "hex"`).FindStringSubmatch(text)
 	if plain == nil || web == nil {
 		t.Fatalf("want a line for MQTT and one for Web MQTT in: %s", text)
