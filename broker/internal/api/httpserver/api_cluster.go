@@ -62,7 +62,7 @@ type ClusterAdmin interface {
 const transferTime = 5 * time.Second
 
 // cluster shows the cluster as this broker sees it. With ?mirrors=true it also asks the other
-// brokers for the progress of the mirrors. Each broker reports on the groups that it leads.
+// brokers for the progress of the mirrors, and for their promotions. Each broker reports on the groups that it leads.
 func (s *clusterHandlers) cluster(w http.ResponseWriter, r *http.Request, _ []string) {
 	asked := make(chan apitypes.Cluster, 1)
 	go func() { asked <- s.source.ClusterWithShares() }() // Run concurrently with s.groups, because both may wait.
@@ -71,29 +71,50 @@ func (s *clusterHandlers) cluster(w http.ResponseWriter, r *http.Request, _ []st
 		groups[i].Mirrors = notNil(groups[i].Mirrors)
 		base.Sort(groups[i].Mirrors, func(a, b apitypes.Mirror) int { return cmp.Compare(a.Name, b.Name) })
 	}
+	var others []reply
 	if isSet(r, "mirrors") {
-		addMirrors(groups, s.peers.askOthers(w, r, "cluster"))
+		others = s.peers.askOthers(w, r, "cluster")
 	}
 	cluster := <-asked
+	for _, a := range others {
+		var there apitypes.Cluster
+		if a.decode(&there) {
+			addMirrors(groups, a.broker, there.Groups)
+			addPromotions(&cluster, there.Promotions)
+		}
+	}
 	base.Sort(cluster.Brokers, func(a, b apitypes.Broker) int { return cmp.Compare(a.Name, b.Name) })
 	cluster.Groups, cluster.Promotions = notNil(groups), notNil(cluster.Promotions)
 	writeJSON(w, cluster)
 }
 
-// addMirrors fills in the mirrors of groups that other brokers lead, from those brokers' replies.
-func addMirrors(groups []apitypes.ClusterGroup, others []reply) {
-	for _, a := range others {
-		var there apitypes.Cluster
-		if !a.decode(&there) {
-			continue
-		}
-		for _, theirs := range there.Groups {
-			i := slices.IndexFunc(groups, func(g apitypes.ClusterGroup) bool { return g.ID == theirs.ID })
-			if i >= 0 && len(groups[i].Mirrors) == 0 && theirs.Leader == a.broker {
-				groups[i].Mirrors = theirs.Mirrors
-			}
+// addMirrors fills in the mirrors of the groups that another broker leads, from that broker's report.
+func addMirrors(groups []apitypes.ClusterGroup, broker string, reported []apitypes.ClusterGroup) {
+	for _, theirs := range reported {
+		i := slices.IndexFunc(groups, func(g apitypes.ClusterGroup) bool { return g.ID == theirs.ID })
+		if i >= 0 && len(groups[i].Mirrors) == 0 && theirs.Leader == broker {
+			groups[i].Mirrors = theirs.Mirrors
 		}
 	}
+}
+
+// addPromotions adds the promotions that only another broker has seen, because this one was down or partitioned. It
+// adds none once this broker has forgotten some: its totals may then include them already.
+func addPromotions(c *apitypes.Cluster, theirs []apitypes.Promotion) {
+	if c.PromotionsTotal > uint64(len(c.Promotions)) {
+		return
+	}
+	for _, p := range theirs {
+		if slices.ContainsFunc(c.Promotions, func(known apitypes.Promotion) bool { return known.Group == p.Group && known.Term == p.Term }) {
+			continue
+		}
+		c.Promotions = append(c.Promotions, p)
+		c.PromotionsTotal++
+		if !p.Clean {
+			c.PromotionsUnclean++
+		}
+	}
+	base.SortStable(c.Promotions, func(a, b apitypes.Promotion) int { return b.When.Compare(a.When) })
 }
 
 // transferRequest is the body of POST /api/cluster/transfer.
