@@ -5,6 +5,19 @@ type Browsed struct {
 	Messages []BrowsedMessage `json:"messages"`
 	Looked   int              `json:"looked_at"` // how many messages were examined
 	Next     *string          `json:"next"`      // value of "after" for the next request; null at the end
+	// QueueTag changes whenever the queue numbers its messages anew. A DeleteRequest needs it.
+	QueueTag string `json:"queue_tag,omitempty"`
+}
+
+// DeleteRequest names single messages to delete. Both fields come from one Browsed. It is a MirrorMQ extension.
+type DeleteRequest struct {
+	IDs      []string `json:"ids"`
+	QueueTag string   `json:"queue_tag"`
+}
+
+// Deleted is the result of a DeleteRequest. It doesn't count messages that a consumer holds, or that have left.
+type Deleted struct {
+	Messages uint64 `json:"messages"`
 }
 
 // BrowsedMessage is a message in its queue. Its id is a string, since JSON numbers may lose

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -74,6 +75,27 @@ func (s *backlogHandlers) endDelays(cancel bool) handler {
 	}
 }
 
+// deleteMessages removes single messages from a queue.
+func (s *backlogHandlers) deleteMessages(w http.ResponseWriter, r *http.Request, args []string) {
+	var body apitypes.DeleteRequest
+	if !decode(w, r, &body) {
+		return
+	}
+	ids, err := messageIDs(body.IDs)
+	if err != nil || len(ids) == 0 || body.QueueTag == "" {
+		badRequest(w, fmt.Sprintf("want ids (1 to %d) and queue_tag, both from the list of the queue's messages", maxBrowsed))
+		return
+	}
+	if !s.checkVhost(w, r, args[0]) || s.peers.forwardedToLeader(w, r, args, marshal(body)) {
+		return
+	}
+	n, err := s.source.DeleteMessages(r.Context(), viewerOf(r).id, apitypes.QueueName{Vhost: args[0], Name: args[1]}, body.QueueTag, ids)
+	if n > 0 {
+		s.logChange(r, "messages purged over http", "queue", args[1], "vhost", args[0], "messages", n)
+	}
+	writeResult(w, err, apitypes.Deleted{Messages: n})
+}
+
 // serveBrowse answers with the selected messages. afterErr is the error from parsing the parameter "after".
 func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, args []string, selected backlog.Selection, afterErr error) {
 	ctx, cancel := context.WithTimeout(r.Context(), browseTime)
@@ -98,13 +120,26 @@ func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, ar
 	for i := 0; i < len(found) && err == nil; i++ {
 		shown[i], err = browsedView(&found[i], part.Tag)
 	}
-	writeResult(w, err, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next)})
+	writeResult(w, err, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next), QueueTag: part.QueueTag})
 }
 
 // messageID parses a message id. It returns 0 for "".
 func messageID(text string) (entry.MessageID, error) {
 	id, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 64)
 	return entry.MessageID(id), err
+}
+
+// messageIDs parses the ids of a request, and sorts them.
+func messageIDs(texts []string) (ids []entry.MessageID, err error) {
+	for _, text := range texts {
+		id, err := messageID(text)
+		if err != nil || id == 0 || len(texts) > maxBrowsed {
+			return nil, fmt.Errorf("ids: want the ids of up to %d messages", maxBrowsed)
+		}
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	return ids, nil
 }
 
 // idText formats a message id. It returns nil for 0.
@@ -188,6 +223,7 @@ func (s *backlogHandlers) messageRoutes(withLimits bool) []route {
 		{"queues/*/*/messages", managing, atLeader(s.limiters.browses, http.MethodGet, s.browse)},
 		{"queues/*/*/messages/retry", managing, atLeader(s.limiters.moves, http.MethodPost, s.moveMessages(false))},
 		{"queues/*/*/messages/move", managing, atLeader(s.limiters.moves, http.MethodPost, s.moveMessages(true))},
+		{"queues/*/*/messages/delete", managing, atLeader(s.limiters.moves, http.MethodPost, s.deleteMessages)},
 		{"queues/*/*/delayed", managing, atLeader(s.limiters.browses, http.MethodGet, s.browseDelayed)},
 		{"queues/*/*/delayed/cancel", managing, atLeader(s.limiters.moves, http.MethodPost, s.endDelays(true))},
 		{"queues/*/*/delayed/release", managing, atLeader(s.limiters.moves, http.MethodPost, s.endDelays(false))},

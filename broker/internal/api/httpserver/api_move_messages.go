@@ -3,7 +3,6 @@ package httpserver
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
@@ -20,15 +19,8 @@ func parseMove(m *apitypes.MoveRequest, user *login.Identity, args []string) (mo
 	if move.Until, err = messageID(m.Until); err != nil {
 		return move, fmt.Errorf("until: want the id of a message")
 	}
-	for _, text := range m.IDs {
-		id, err := messageID(text)
-		if err != nil || id == 0 || len(m.IDs) > maxBrowsed {
-			return move, fmt.Errorf("ids: want the ids of up to %d messages", maxBrowsed)
-		}
-		move.IDs = append(move.IDs, id)
-	}
-	slices.Sort(move.IDs)
-	return move, nil
+	move.IDs, err = messageIDs(m.IDs)
+	return move, err
 }
 
 // moveMessages returns the handler that moves messages to another queue, or, without needsTarget, the

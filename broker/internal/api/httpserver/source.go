@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Authenticator decides who may use the HTTP API.
@@ -65,6 +66,8 @@ type Messages interface {
 	Browse(ctx context.Context, user *login.Identity, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error)
 	// EndDelays cancels or releases one batch of the selected delayed messages.
 	EndDelays(ctx context.Context, user *login.Identity, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (apitypes.DelaysEnded, error)
+	// DeleteMessages removes those of the given messages that are ready, and returns their number.
+	DeleteMessages(ctx context.Context, user *login.Identity, queue apitypes.QueueName, tag string, ids []entry.MessageID) (uint64, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, backlog.Move) (backlog.Moved, error)
 	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the

@@ -7,12 +7,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
-// Backlog owns the requests for the messages that wait in a queue. It browses them, moves them and ends their
-// delays, with the permissions of the requesting user.
+// Backlog owns the requests for the messages that wait in a queue. It browses, moves and deletes them, and ends
+// their delays, with the permissions of the requesting user.
 type Backlog struct {
 	broker brokerState
 	access *queueAccess
@@ -41,6 +42,17 @@ func (b *Backlog) EndDelays(ctx context.Context, user *login.Identity, queue api
 		done, err = b.store.EndDelays(ctx, q, cancel, r)
 	}
 	return done, b.access.messagesError(err)
+}
+
+// DeleteMessages implements httpserver.Messages. Like a purge, it needs the permission to read.
+func (b *Backlog) DeleteMessages(ctx context.Context, user *login.Identity, queue apitypes.QueueName, tag string, ids []entry.MessageID) (
+	deleted uint64, err error,
+) {
+	q, err := b.access.readable(ctx, user, queue.Vhost, queue.Name)
+	if err == nil {
+		deleted, err = b.store.Delete(ctx, q, tag, ids)
+	}
+	return deleted, b.access.messagesError(err)
 }
 
 // MoveMessages implements httpserver.Messages.

@@ -1,6 +1,6 @@
 // Package backlog lets operators browse single messages without changing them, and move them to
-// other queues. It cancels and releases delayed messages: see Store.EndDelays. It also copies an
-// exchange's recent history to a new binding: see Store.Replay.
+// other queues. It deletes them: see Store.Delete. It cancels and releases delayed messages: see
+// Store.EndDelays. It also copies an exchange's recent history to a new binding: see Store.Replay.
 //
 // Browsing and moving run on the leader of the queue's group. Each request covers one part of the queue.
 // The caller continues where the last answer ended, on whichever broker is the leader by then. Brokers
@@ -102,6 +102,8 @@ type Part struct {
 	Looked int             // how many messages were examined
 	Next   entry.MessageID // Selection.After for the next request; 0 at the end
 	Tag    string          // the tag of the ids, if the messages are delayed
+	// QueueTag changes whenever the queue numbers its messages anew. Only Browse sets it.
+	QueueTag string
 }
 
 // Browse returns up to limit messages of a queue. Each body is cut to the given number of bytes.
@@ -109,7 +111,8 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 	if q.Exclusive {
 		return nil, part, errExclusive
 	}
-	if err := checkTag(s.currentTag(q), wanted.Tag, false); err != nil {
+	tag := s.currentTag(q)
+	if err := checkTag(tag, wanted.Tag, false); err != nil {
 		return nil, part, err
 	}
 	size := 0
@@ -127,6 +130,7 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 	default:
 		part, err = s.each(ctx, q, wanted, false, keep)
 	}
+	part.QueueTag = tag
 	return list, part, err
 }
 

@@ -217,7 +217,7 @@ func because(s *traces.Step) (text string) {
 		traces.Duplicate:         "it was a duplicate",
 		wasWithheld:              "it was withheld",
 		traces.Cancelled:         "an operator cancelled its delay",
-		traces.Purged:            "the queue was purged",
+		traces.Purged:            "the queue was purged, or an operator deleted this message",
 		traces.QueueDeleted:      "the queue was deleted",
 	}
 	if s.Reason != "" {

@@ -1,17 +1,19 @@
 package queuegroup
 
 import (
+	"cmp"
 	"context"
 	"math"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Operator owns the requests with which an operator lists a queue's messages, or reserves some of them, for example
+// Operator owns the requests with which an operator lists a queue's messages, removes some, or reserves some in order
 // to move them. Package backlog makes those requests. Any goroutine may call its methods. They fail with
 // raftgroup.ErrNotLeader (if another broker leads), gateway.ErrMoved (if the queue is leaving the group, or has left
 // it), raftgroup.ErrStopping or context.Cause(ctx).
@@ -105,11 +107,62 @@ func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Ra
 // Unclaim makes claimed messages ready again. It does nothing if the term has changed, because a
 // change of term ends all claims.
 func (o *Operator) Unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
-	o.replica.Loop.Call(func() {
-		if o.replica.Dispatcher != nil && o.replica.Loop.Term() == term {
-			o.replica.Dispatcher.Unclaim(q, ranges)
+	o.replica.Loop.Call(func() { o.unclaim(q, ranges, term) })
+}
+
+// unclaim is Unclaim on the loop.
+func (o *Operator) unclaim(q entry.QueueID, ranges []entry.Range, term uint64) {
+	if o.replica.Dispatcher != nil && o.replica.Loop.Term() == term {
+		o.replica.Dispatcher.Unclaim(q, ranges)
+	}
+}
+
+// Purge removes the ready messages within the given ascending ranges, and returns their number. It claims them first,
+// so no consumer gets a message that Purge counts. After an error, the messages may still be removed.
+func (o *Operator) Purge(ctx context.Context, q entry.QueueID, ranges []entry.Range) (uint64, error) {
+	claimed, term, err := o.Claim(ctx, q, ranges)
+	if err != nil || len(claimed) == 0 {
+		return 0, err
+	}
+	done := make(chan raftgroup.Outcome, 1)
+	upto, except := purgeOnly(claimed)
+	purge := &raftgroup.Submission{Ops: queue.AppendPurge(raftgroup.TakeOps(), q, upto, except), Done: func(outcome raftgroup.Outcome) {
+		if outcome.Err != nil {
+			o.unclaim(q, claimed, term)
 		}
-	})
+		done <- outcome.Clone()
+	}}
+	propose := func() {
+		if o.replica.Loop.Term() != term { // The claim has ended with its term.
+			done <- raftgroup.Outcome{Err: raftgroup.ErrNotLeader}
+			return
+		}
+		o.replica.Loop.SubmitInternal(purge)
+	}
+	if !o.replica.Loop.Call(propose) {
+		return 0, raftgroup.ErrStopping
+	}
+	select {
+	case outcome := <-done:
+		if outcome.Err != nil || len(outcome.Ops) == 0 {
+			return 0, cmp.Or(outcome.Err, raftgroup.ErrNotLeader)
+		}
+		return outcome.Ops[0].N, nil
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+}
+
+// purgeOnly returns the arguments of an op Purge that removes only the given ascending ranges. For the ids 3 and 7,
+// they are 7, and the exceptions 1…2 and 4…6.
+func purgeOnly(ranges []entry.Range) (upto entry.MessageID, except []entry.Range) {
+	for _, r := range ranges {
+		if r.First > upto+1 {
+			except = append(except, entry.Range{First: upto + 1, Last: r.First - 1})
+		}
+		upto = r.Last
+	}
+	return upto, except
 }
 
 // serves reports whether this group answers for a queue, or no group does.
