@@ -29,8 +29,11 @@ if (process.argv[2] === "test") {
     format: "iife",
     target: "es2022",
     charset: "utf8",
-    jsx: "automatic",
-    jsxImportSource: "preact",
+    // Calls of h are shorter than those of the automatic runtime, which tsconfig.json selects for the type check.
+    tsconfigRaw: { compilerOptions: { alwaysStrict: true } },
+    jsxFactory: "h",
+    jsxFragment: "Fragment",
+    inject: ["src/jsx.ts"],
     legalComments: "none", // The licences are in licenses.txt.
   });
   await build({ entryPoints: { page: "src/style.css" }, outdir: built, bundle: true, minify: true, charset: "utf8" });

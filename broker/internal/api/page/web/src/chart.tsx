@@ -47,7 +47,17 @@ export function ceiling(n: number): number {
 }
 
 /** Chart draws up to four lines over time. */
-export function Chart({ title, lines, show }: { title: string; lines: Line[]; show: (n: number) => string }) {
+export function Chart({
+  title,
+  lines,
+  show,
+  empty = "No data yet.",
+}: {
+  title: string;
+  lines: Line[];
+  show: (n: number) => string;
+  empty?: string;
+}) {
   const [at, setAt] = useState<number>();
   const plot = useRef<SVGSVGElement>(null);
   const times = lines[0]?.points.map(([t]) => t) ?? [];
@@ -100,12 +110,41 @@ export function Chart({ title, lines, show }: { title: string; lines: Line[]; sh
             <line class="cursor" x1={x(times[at])} x2={x(times[at])} y1="0" y2={height} />
           )}
         </svg>
-        {times.length < 2 && <span class="none">No data yet.</span>}
+        {times.length < 2 && <span class="none">{empty}</span>}
       </div>
       <div class="axis">
         <span>{times.length > 1 && moment(first)}</span>
         <span>{times.length > 1 && moment(times[shown] ?? first + span)}</span>
       </div>
     </figure>
+  );
+}
+
+type Figures = Record<string, number | undefined>; // by the name of their line; undefined if unknown
+
+/** livePoints bounds the points of a live chart. That is an hour of polls. */
+const livePoints = 720;
+
+/** LiveCharts draws figures of which the brokers keep no history. It adds a point whenever the time "at" changes. */
+export function LiveCharts({
+  at = 0,
+  charts,
+}: {
+  at: number | undefined;
+  charts: [title: string, show: (n: number) => string, now: Figures][];
+}) {
+  const samples = useRef<[time: number, figures: Figures][]>([]).current;
+  if (samples.at(-1)?.[0] !== at) samples.push([at, Object.assign({}, ...charts.map(([, , now]) => now))]);
+  if (samples.length > livePoints) samples.shift();
+  const lines = (names: string[]): Line[] => {
+    const known = samples.filter(([, figures]) => names.every((name) => figures[name] !== undefined));
+    return names.map((name) => ({ name, points: known.map(([time, figures]) => [time, figures[name] ?? 0]) }));
+  };
+  return (
+    <div class="charts">
+      {charts.map(([title, show, now]) => (
+        <Chart key={title} title={title} show={show} lines={lines(Object.keys(now))} empty="The chart begins now." />
+      ))}
+    </div>
   );
 }

@@ -1,5 +1,6 @@
 import { options, render } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { ownPath, withoutView } from "./addresses";
 import { call, Failure, loadRights, onSignedOut, type Rights, signedIn } from "./api";
 import { type App, AppContext } from "./app";
 import { Login, noteSignOut, restoreView, SignInAgain } from "./login";
@@ -9,6 +10,7 @@ import { BrokerName, Silence, useSource } from "./source";
 import type { Broker, Cluster as ClusterInfo } from "./types";
 import { Empty } from "./ui";
 import { Admin, isAdmin } from "./views/admin";
+import { Channel } from "./views/channel";
 import { advice, Cluster, hasMajority } from "./views/cluster";
 import { Connection, Connections } from "./views/connections";
 import { Devices } from "./views/devices/devices";
@@ -22,39 +24,34 @@ import { Traces } from "./views/traces";
 import { showControls } from "./visible";
 
 function Shown({ route }: { route: Route }) {
-  const [first, second] = route.path;
+  const [first = "", second] = route.path;
   const key = route.path.join("\n");
+  const isList = second === undefined;
   switch (first) {
-    case undefined:
     case "queues":
-      return second === undefined ? <Queues route={route} /> : <Queue key={key} route={route} />;
+      return isList ? <Queues route={route} /> : <Queue key={key} route={route} />;
     case "connections":
+      return isList ? <Connections route={route} /> : <Connection key={key} route={route} />;
     case "channels":
+      return isList ? <Connections route={route} /> : <Channel key={key} route={route} />;
     case "consumers":
-      return second === undefined || first !== "connections" ? (
-        <Connections route={route} />
-      ) : (
-        <Connection key={key} route={route} />
-      );
+      return <Connections route={route} />;
     case "devices":
       return <Devices key={key} route={route} />;
     case "exchanges":
-      return second === undefined ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
+      return isList ? <Exchanges route={route} /> : <Exchange key={key} route={route} />;
     case "traces":
-      return second === undefined ? <Traces route={route} /> : <Stories key={key} route={route} />;
+      return isList ? <Traces route={route} /> : <Stories key={key} route={route} />;
     case "links":
-    case "shovels":
-    case "dynamic-shovels":
-    case "federation":
       return <Links route={route} />;
     case "events":
       return <Events route={route} />;
     case "cluster":
-    case "nodes":
-      return <Cluster />;
-    default:
-      return isAdmin(first) ? <Admin route={route} /> : <Empty title="There is no such page." />;
+      return <Cluster key={key} name={second} />;
   }
+  if (isAdmin(first)) return <Admin key={key} route={route} />;
+  const [title, instead] = withoutView.get(first) ?? ["There is no such page."];
+  return <Empty title={title}>{instead}</Empty>;
 }
 
 /** Troubles shows urgent problems of the cluster. */
@@ -112,9 +109,9 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
     ["connections", "Connections", ["connections", "channels", "consumers"].includes(here)],
     ["devices", "MQTT", here === "devices"],
     ["exchanges", "Exchanges", here === "exchanges"],
-    ["links", "Links", ["links", "shovels", "dynamic-shovels", "federation"].includes(here)],
+    ["links", "Shovels", here === "links"],
   ];
-  if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster" || here === "nodes"]);
+  if (rights.monitors) pages.push(["cluster", "Cluster", here === "cluster"]);
   pages.push(["traces", "Traces", here === "traces"]);
   pages.push(["events", "Events", here === "events"]);
   pages.push([rights.administrates ? "users" : "policies", "Admin", isAdmin(here)]);
@@ -159,7 +156,8 @@ function Root() {
   const [failure, fail] = useState("");
   const [lines, setLines] = useState<Line[]>([]);
   const last = useRef(0);
-  const route = useRoute();
+  const typed = useRoute();
+  const route = { ...typed, path: ownPath(typed.path) };
   const load = useCallback(async () => {
     try {
       setRights(await loadRights());
@@ -180,7 +178,7 @@ function Root() {
     const timer = setTimeout(load, 2000);
     return () => clearTimeout(timer);
   }, [failure, load]);
-  const here = route.path.join("/");
+  const here = typed.path.join("/");
   const main = useRef<HTMLElement>(null);
   useEffect(() => {
     document.title = [here.split("/").at(-1), "MirrorMQ"].filter(Boolean).join(" – ");

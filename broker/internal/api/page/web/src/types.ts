@@ -155,6 +155,7 @@ export interface ChannelDetails {
 export interface Consumer {
   consumer_tag: string;
   ack_required: boolean;
+  activity_status: string;
   exclusive: boolean;
   prefetch_count: number;
   arguments: Table;
@@ -180,6 +181,8 @@ export interface Connection {
   auth_mechanism: string;
   ssl: boolean;
   ssl_protocol: string | null;
+  ssl_cipher: string | null;
+  peer_cert_subject: string | null;
   channels: number;
   connected_at: number;
   timeout: number;
@@ -203,7 +206,10 @@ export interface Channel {
   confirm: boolean;
   transactional: boolean;
   prefetch_count: number;
+  global_prefetch_count: number;
   consumer_count: number;
+  messages_uncommitted: number;
+  acks_uncommitted: number;
   messages_unacknowledged: number;
   messages_unconfirmed: number;
   message_stats: MessageStats;
@@ -252,6 +258,7 @@ export interface Message {
 
 export interface Browsed {
   messages: Message[];
+  queue_tag?: string; // absent if the queue's leader can't delete single messages
   looked_at: number;
   next: string | null;
 }
@@ -433,6 +440,8 @@ export interface Node {
   disk_free?: number;
   disk_free_limit: number;
   disk_free_alarm: boolean;
+  fd_used?: number;
+  fd_total: number;
   sockets_used?: number;
   sockets_total?: number;
   log?: { disk_bytes: number; live_bytes: number; stream_bytes?: number; stream_copying?: StreamCopying[] };

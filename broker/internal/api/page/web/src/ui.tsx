@@ -4,6 +4,7 @@ import { useId } from "preact/hooks";
 import { clock, value } from "./format";
 import { isTable } from "./json";
 import type { Poll } from "./poll";
+import { link } from "./route";
 import type { Table as Fields } from "./types";
 
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
@@ -14,6 +15,17 @@ export function Empty({ title, children }: { title: string; children?: Component
     </div>
   );
 }
+
+export const Gone = ({ children }: { children?: ComponentChildren }) => (
+  <Empty title="This does not exist, or was deleted.">{children}</Empty>
+);
+
+/** Crumb leads from one object back to its list. */
+export const Crumb = ({ to, title }: { to: string; title: string }) => (
+  <nav aria-label="You are here" class="crumbs">
+    <a href={link([to])}>{title}</a>
+  </nav>
+);
 
 /** Loaded shows a poll's data, or the reason why there is none. */
 export function Loaded<T>({
@@ -38,7 +50,7 @@ export function Loaded<T>({
     );
   }
   if (!poll.failure) return <p class="muted">Loading…</p>;
-  if (poll.failure.status === 404) return <Empty title="This does not exist, or was deleted.">{gone}</Empty>;
+  if (poll.failure.status === 404) return <Gone>{gone}</Gone>;
   return <Empty title="This can't be shown.">{poll.failure.message}</Empty>;
 }
 

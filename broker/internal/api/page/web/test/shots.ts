@@ -31,7 +31,7 @@ const unfold =
   (page) =>
     page.locator("summary", { hasText: text }).click();
 const allColumns: Step = async (page) => {
-  for (const name of ["Type", "Policy", "Features"]) await page.getByRole("checkbox", { name, exact: true }).check();
+  for (const name of ["Policy", "Features"]) await page.getByRole("checkbox", { name, exact: true }).check();
 };
 const silence: Step = async (page) => {
   await page.route("**/api/**", (route) => route.abort());
@@ -57,23 +57,37 @@ const early: Record<string, [route: string, ...steps: Step[]]> = {
   channels: ["channels"],
   consumers: ["consumers"],
   connection: ["connections", click("mailer", "link")],
+  channel: ["channels", click("channel 1", "link")],
   "connection-close": ["connections", click("mailer", "link"), click("Close the connection")],
   links: ["links"],
   cluster: ["cluster"],
+  broker: ["nodes/b2"],
+  "cluster-name": ["cluster-name"],
   "cluster-drain": ["cluster", click("Drain")],
   "cluster-leader": ["cluster", click("Another leader…")],
   users: ["users"],
+  user: ["users/web-shop"],
   "users-new": ["users", click("New user")],
   "users-permission": ["users", click("New permission")],
   "users-topic": ["users", click("Change web-shop for shop")],
   vhosts: ["vhosts"],
+  vhost: ["vhosts/staging"],
+  limits: ["limits"],
   "vhosts-new": ["vhosts", click("New virtual host")],
   policies: ["policies"],
+  policy: ["policies/%2F/tenants"],
   "policies-new": ["policies", click("New policy"), fill("Name pattern", "^(orders|analytics)")],
   "policies-change": ["policies", click("Change tenants"), (page) => page.getByLabel("Add a setting").click()],
   definitions: ["definitions"],
   "queues-new": ["queues", click("New queue"), fill("Message TTL", "soon"), add("Add an argument", "x-expire", "1h")],
   "queues-purge": ["queues", click("Purge audit")],
+  "queue-bind": [queue("archive"), click("New binding"), fill("From exchange", "documents")],
+  "queue-delete-message": [
+    `${queue("audit")}?look=true`,
+    (page) => page.getByLabel("Select message 2", { exact: true }).check(),
+    click("Delete selected…"),
+  ],
+  "no-view": ["stream/super-streams"],
   "queue-move": [queue("orders.dead"), click("Retry or move…")],
 };
 const late: typeof early = {

@@ -1,20 +1,14 @@
 // The broker that a view comes from, crowded exchanges, and the columns and filters of the list of queues.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
-import { createServer, request, type Server } from "node:http";
-import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { createServer, request } from "node:http";
 import { after, before, type TestContext, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { isProxied, others, remember } from "../src/brokers";
 import type { BrokerPage } from "../src/types";
-import { api, open, program, signIn, until, url } from "./browser";
+import { api, open, program, signIn, url } from "./browser";
+import { binary, cluster, listen } from "./cluster";
 
 const options = program ? {} : { skip: "there is no Chromium here" };
-const binary = process.env.MIRRORMQ ?? "";
 const vhost = "views";
 let browser: Browser;
 
@@ -74,40 +68,6 @@ test("another broker's address is one that the browser can reach", () => {
   );
   assert.deepEqual(remember([own, both], [{ ...both, listeners: null }]), [both]);
 });
-
-async function listen(server: Server): Promise<number> {
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  return (server.address() as AddressInfo).port;
-}
-
-/** cluster starts three brokers, which end with the test. */
-async function cluster(t: TestContext) {
-  const holders = Array.from({ length: 9 }, () => createServer());
-  const addresses = (await Promise.all(holders.map(listen))).map((port) => `127.0.0.1:${port}`);
-  await Promise.all(holders.map((server) => once(server.close(), "close")));
-  const members = [0, 1, 2].map((i) => `b${i + 1}=${addresses[i]}`).join(",");
-  const dir = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
-  const brokers = [0, 1, 2].map((i) => {
-    const flags = {
-      name: `b${i + 1}`,
-      data: join(dir, String(i)),
-      cluster: members,
-      backbone: addresses[i],
-      amqp: addresses[3 + i],
-      http: addresses[6 + i],
-    };
-    const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-    const child = spawn(binary, ["serve", ...args], { stdio: "ignore" });
-    const ended = once(child, "exit");
-    return { origin: `http://${flags.http}`, kill: () => child.kill("SIGKILL") && ended };
-  });
-  t.after(async () => {
-    await Promise.all(brokers.map((b) => b.kill()));
-    await rm(dir, { recursive: true });
-  });
-  for (const { origin } of brokers) await until(`${origin} is ready`, async () => (await fetch(`${origin}/readyz`)).ok);
-  return brokers;
-}
 
 /** proxy serves a broker under the path /mq/, and answers 502 if the broker is gone. */
 async function proxy(t: TestContext, origin: string): Promise<string> {
@@ -195,7 +155,7 @@ test("the list of queues remembers its columns, and filters by regular expressio
   });
   const page = await start(t, `${url}/#/queues?vhost=${vhost}`);
   await page.getByText("Columns").click();
-  for (const name of ["Type", "Policy", "Features", "Size"]) await page.getByRole("checkbox", { name }).click();
+  for (const name of ["Leader", "Policy", "Features", "Size"]) await page.getByRole("checkbox", { name }).click();
   await page.keyboard.press("Escape");
   await page.getByRole("checkbox", { name: "Regex" }).click();
   await page.getByRole("searchbox").fill("\\.(eu|us");

@@ -1,14 +1,17 @@
 import { useId, useState } from "preact/hooks";
 import { at, call } from "../api";
+import { useApp } from "../app";
 import { Choice, Dialog, Failed, Field, Form, useAction } from "../form";
 import { plural } from "../format";
+import { usePoll } from "../poll";
 import { link } from "../route";
 import type { Setting } from "../settings/catalogue";
 import type { Entry } from "../settings/entry";
 import { useNames } from "../settings/names";
 import { Settings, useDraft } from "../settings/settings";
-import type { Exchange as ExchangeInfo } from "../types";
-import { routesAs } from "./picture";
+import type { Binding, Exchange as ExchangeInfo, Queue } from "../types";
+import { Loaded, Section } from "../ui";
+import { conditionOf, routesAs, Unbind } from "./picture";
 
 /** WhereTo shows which queues a message would reach, without publishing it. */
 export function WhereTo({ exchange: x }: { exchange: ExchangeInfo }) {
@@ -70,48 +73,120 @@ const match: Setting = {
   choices: ["all", "any", "all-with-x", "any-with-x"],
 };
 
-export function Bind({ exchange: x, close, done }: { exchange: ExchangeInfo; close: () => void; done: () => void }) {
+/** Bind adds a binding. It is given one end, an exchange or a queue, and asks for the other. */
+export function Bind({
+  exchange,
+  queue,
+  close,
+  done,
+}: ({ exchange: ExchangeInfo; queue?: never } | { queue: Queue; exchange?: never }) & {
+  close: () => void;
+  done: () => void;
+}) {
+  const { vhost, name } = exchange ?? queue;
   const [kind, setKind] = useState("q");
-  const [to, setTo] = useState("");
+  const [other, setOther] = useState("");
   const [key, setKey] = useState("");
   const draft = useDraft([match]);
   const list = useId();
-  const targets = useNames(kind === "q" ? "queues" : "exchanges", x.vhost, to);
-  const weighs = routesAs(x) === "x-consistent-hash";
+  const found = useNames(exchange && kind === "q" ? "queues" : "exchanges", vhost, other);
+  const [from, to] = exchange ? [name, other] : [other, name];
+  const typed = usePoll<ExchangeInfo>(queue && other ? at`exchanges/${vhost}/${other}` : undefined, 60_000).data;
+  const source = exchange ?? (typed?.name === other ? typed : undefined);
+  const type = source && routesAs(source);
+  const weighs = type === "x-consistent-hash";
   return (
-    <Dialog title={`Bind to exchange “${x.name}”`} close={close}>
+    <Dialog title={exchange ? `Bind to exchange “${name}”` : `Bind queue “${name}”`} close={close}>
       <Form
         submit="Bind"
         close={close}
         done={`Bound “${to}”.`}
         action={async () => {
-          const path = `${at`bindings/${x.vhost}/e/${x.name}`}/${kind}/${encodeURIComponent(to)}`;
-          await call("POST", path, { routing_key: key, arguments: draft.table() });
+          // A headers exchange would match every message if the form was sent before it could ask for the headers.
+          if (!source && routesAs(await call("GET", at`exchanges/${vhost}/${from}`)) === "headers") {
+            throw new Error("This exchange routes by headers. Check them, and bind again.");
+          }
+          const body = { routing_key: key, arguments: type === "headers" ? draft.table() : {} };
+          await call("POST", at`bindings/${vhost}/e/${from}/${kind}/${to}`, body);
           done();
         }}
       >
         <div class="pair">
-          <Field label={kind === "q" ? "To queue" : "To exchange"} value={to} set={setTo} list={list} required />
+          <Field
+            label={queue ? "From exchange" : kind === "q" ? "To queue" : "To exchange"}
+            value={other}
+            set={setOther}
+            list={list}
+            required
+          />
           <Field label={weighs ? "Weight" : "Routing key"} value={key} set={setKey} required={weighs} />
         </div>
-        <datalist id={list}>
-          {targets.items.map((t) => (
-            <option key={t.name} value={t.name} />
-          ))}
-        </datalist>
-        <Choice
-          label="Messages go to"
-          value={kind}
-          set={setKind}
-          options={[
-            ["q", "a queue"],
-            ["e", "an exchange"],
-          ]}
-        />
-        {routesAs(x) === "headers" && (
+        <datalist id={list}>{found.items.map((t) => t.name && <option key={t.name} value={t.name} />)}</datalist>
+        {exchange && (
+          <Choice
+            label="Messages go to"
+            value={kind}
+            set={setKind}
+            options={[
+              ["q", "a queue"],
+              ["e", "an exchange"],
+            ]}
+          />
+        )}
+        {type === "headers" && (
           <Settings title="Headers" draft={draft} pinned={[match.name]} add="Add a header" others="usual" />
         )}
       </Form>
     </Dialog>
+  );
+}
+
+/** Bindings shows where a queue's messages come from, and binds and unbinds the queue. */
+export function Bindings({ queue: q }: { queue: Queue }) {
+  const { rights } = useApp();
+  const bindings = usePoll<Binding[]>(at`queues/${q.vhost}/${q.name}/bindings`, 30_000);
+  const [binding, bind] = useState(false);
+  const [asked, ask] = useState<Binding>();
+  const mayBind = !q.exclusive && rights.may("write", q.vhost, q.name);
+  const textOf = (b: Binding) => conditionOf(b) || "no key";
+  return (
+    <Section
+      title="Bindings"
+      actions={
+        mayBind && (
+          <button type="button" onClick={() => bind(true)}>
+            New binding
+          </button>
+        )
+      }
+    >
+      <Loaded poll={bindings}>
+        {(list) => (
+          <ul class={list.length > 10 ? "arguments many" : "arguments"}>
+            {list.map((b) =>
+              b.source === "" ? (
+                <li key="">Messages to the default exchange with the queue's name as their routing key.</li>
+              ) : (
+                <li key={`${b.source}\n${b.properties_key}`}>
+                  <a href={link(["exchanges", b.vhost, b.source])}>{b.source}</a> <code>{conditionOf(b)}</code>{" "}
+                  {mayBind && rights.may("read", b.vhost, b.source) && (
+                    <button
+                      type="button"
+                      class="link"
+                      aria-label={`Unbind from ${b.source} with ${textOf(b)}`}
+                      onClick={() => ask(b)}
+                    >
+                      Unbind
+                    </button>
+                  )}
+                </li>
+              ),
+            )}
+          </ul>
+        )}
+      </Loaded>
+      {binding && <Bind queue={q} close={() => bind(false)} done={bindings.again} />}
+      {asked && <Unbind binding={asked} text={textOf(asked)} close={() => ask(undefined)} done={bindings.again} />}
+    </Section>
   );
 }

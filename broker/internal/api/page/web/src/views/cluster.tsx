@@ -1,12 +1,14 @@
 import { useState } from "preact/hooks";
 import { call } from "../api";
 import { useApp } from "../app";
+import { LiveCharts } from "../chart";
 import { Choice, Dialog, Field, Form } from "../form";
 import { count, duration, moment, plural, size } from "../format";
 import { usePoll } from "../poll";
+import { link } from "../route";
 import { type Column, Table } from "../table";
-import type { Broker, Cluster as ClusterInfo, Group, Health, Node, Promotion } from "../types";
-import { Badge, Empty, List, Loaded, Section, type Tone } from "../ui";
+import type { Broker, Cluster as ClusterInfo, Group, Health, Listener, Node, Overview, Promotion } from "../types";
+import { Badge, Crumb, Empty, Gone, List, Loaded, Section, type Tone } from "../ui";
 import { Standbys } from "./standbys";
 
 /** advice says whose publishers a broker's alarm blocks, and how to clear it. */
@@ -131,19 +133,31 @@ export function uneven(c: ClusterInfo): string {
   return `The groups are uneven. To move ${queues} to emptier ones, run: mirrormq move queues`;
 }
 
-export function Cluster() {
+/** Cluster shows all brokers, or the one with the given name. */
+export function Cluster({ name }: { name?: string }) {
   const { rights } = useApp();
   const cluster = usePoll<ClusterInfo>("cluster?mirrors=true");
   const nodes = usePoll<Node[]>("nodes");
+  const listeners = usePoll<Overview>("overview?columns=listeners", 60_000).data?.listeners ?? [];
   const [change, open] = useState<{ action: "drain" | "undrain" | "remove"; broker: Broker }>();
   const [transferring, transfer] = useState<Group>();
+  const one = name ? named(cluster.data?.brokers ?? [], name) : undefined;
+  const nodeOf = (b: Broker) => nodes.data?.find((n) => n.name === b.name);
+  if (name && cluster.data && !one) {
+    return (
+      <Gone>
+        <a href={link(["cluster"])}>See all brokers</a>
+      </Gone>
+    );
+  }
   return (
     <Loaded poll={cluster}>
       {(c) => (
         <>
+          {one && <Crumb to="cluster" title="Cluster" />}
           <div class="bar">
-            <h1>Cluster</h1>
-            <span class="muted">
+            <h1>{one ? `Broker ${one.name}` : "Cluster"}</h1>
+            <span class="muted" hidden={!!one}>
               {plural(c.brokers.length, "broker")}, a publish is confirmed by {quorum(c.ack_quorum)}
             </span>
           </div>
@@ -164,9 +178,15 @@ export function Cluster() {
             </p>
           )}
           <Standbys of={c} />
+          {one?.running && <BrokerCharts at={nodes.at} node={nodeOf(one)} />}
           <div class="brokers">
-            {c.brokers.map((b) => (
-              <BrokerCard key={b.name} broker={b} node={nodes.data?.find((n) => n.name === b.name)}>
+            {(one ? [one] : c.brokers).map((b) => (
+              <BrokerCard
+                key={b.name}
+                broker={b}
+                node={nodeOf(b)}
+                listeners={listeners.filter((l) => l.node === b.name)}
+              >
                 {rights.administrates && c.brokers.length > 1 && (
                   <footer>
                     {b.state === "draining" && !b.leaves ? (
@@ -191,10 +211,13 @@ export function Cluster() {
             ))}
           </div>
           <Section title="Groups and their leaders">
-            <Groups groups={c.groups} transfer={rights.administrates && c.brokers.length > 1 ? transfer : undefined} />
+            <Groups
+              groups={c.groups.filter((g) => !one || g.members.includes(one.name))}
+              transfer={rights.administrates && c.brokers.length > 1 ? transfer : undefined}
+            />
           </Section>
           <Section title="Changes of leaders">
-            <Promotions list={c.promotions} />
+            <Promotions list={c.promotions.filter((p) => !one || [p.from, p.to].includes(one.name))} />
           </Section>
           {change && <Change {...change} close={() => open(undefined)} done={cluster.again} />}
           {transferring && <Transfer group={transferring} close={() => transfer(undefined)} done={cluster.again} />}
@@ -203,6 +226,23 @@ export function Cluster() {
     </Loaded>
   );
 }
+
+/** named also finds a broker under rabbit@NAME, as the API does. */
+const named = (brokers: Broker[], name: string) =>
+  brokers.find((b) => b.name === name) ?? brokers.find((b) => `rabbit@${b.name}` === name);
+
+const BrokerCharts = ({ at, node: n }: { at?: number; node?: Node }) => (
+  <LiveCharts
+    at={at}
+    charts={[
+      ["Memory", size, { Used: n?.mem_used }],
+      ["Disk", size, { Free: n?.disk_free, Log: n?.log?.disk_bytes }],
+      ["Descriptors", count, { Files: n?.fd_used, Sockets: n?.sockets_used }],
+    ]}
+  />
+);
+
+const addressOf = ({ ip_address: host, port }: Listener) => `${host.includes(":") ? `[${host}]` : host}:${port}`;
 
 function quorum(q: string): string {
   if (q === "majority") return "a majority of its replicas";
@@ -213,17 +253,21 @@ function quorum(q: string): string {
 function BrokerCard({
   broker: b,
   node: n,
+  listeners,
   children,
 }: {
   broker: Broker;
   node?: Node;
+  listeners: Listener[];
   children: preact.ComponentChildren;
 }) {
   const [text, tone, why] = stateOf(b);
   return (
     <section class="card" aria-label={`Broker ${b.name}`}>
       <header>
-        <h2>{b.name}</h2>
+        <h2>
+          <a href={link(["cluster", b.name])}>{b.name}</a>
+        </h2>
         <Badge tone={tone}>{text}</Badge>
       </header>
       {why && <p class={tone === "bad" ? "failure" : "muted"}>{why}</p>}
@@ -251,6 +295,15 @@ function BrokerCard({
           ["Sockets", n?.sockets_total && `${count(n.sockets_used ?? 0)} of ${count(n.sockets_total)}`],
           ["Version", n?.version],
           ["Address", b.address],
+          [
+            "Listeners",
+            listeners.length > 0 &&
+              listeners.map((l) => (
+                <div key={addressOf(l)}>
+                  {l.protocol} <code>{addressOf(l)}</code>
+                </div>
+              )),
+          ],
         ]}
       />
       {children}
@@ -268,7 +321,7 @@ function Meter({ used, of }: { used: number; of: number }) {
   );
 }
 
-const groupName = (id: number) => (id === 0 ? "Names, users, bindings" : `Queues ${id}`);
+const groupName = (id: number) => (id === 0 ? "Metadata (topology)" : `Queues ${id}`);
 
 function Groups({ groups, transfer }: { groups: Group[]; transfer?: (g: Group) => void }) {
   const columns: Column<Group>[] = [
@@ -371,7 +424,7 @@ const promotionColumns: Column<Promotion>[] = [
 ];
 
 function Promotions({ list }: { list: Promotion[] }) {
-  if (list.length === 0) return <Empty title="No leader has changed since this broker started." />;
+  if (list.length === 0) return <Empty title="The running brokers remember no change of a leader." />;
   return (
     <Table label="Changes of leaders" columns={promotionColumns} rows={list} rowKey={(p) => `${p.group}/${p.term}`} />
   );

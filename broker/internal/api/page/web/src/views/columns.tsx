@@ -72,7 +72,7 @@ export const delayedColumn: QueueColumn = {
 };
 
 const columns: QueueColumn[] = [
-  { title: "Type", sort: "type", ascending: true, optional: true, cell: (q) => <span class="extra">{q.type}</span> },
+  { title: "Type", sort: "type", ascending: true, wide: true, cell: (q) => q.type },
   {
     title: "Policy",
     sort: "policy",
@@ -104,7 +104,7 @@ const columns: QueueColumn[] = [
         </span>
       ),
   },
-  { title: "Leader", sort: "node", ascending: true, optional: true, cell: (q) => <span class="extra">{q.node}</span> },
+  { title: "Leader", sort: "node", ascending: true, wide: true, cell: (q) => q.node },
   {
     title: "Ready",
     sort: "messages_ready",

@@ -1,13 +1,14 @@
 import { useState } from "preact/hooks";
 import { at } from "../api";
 import { useApp } from "../app";
+import { LiveCharts } from "../chart";
 import { count, duration, moment, rate, size } from "../format";
 import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
 import { type Column, Table } from "../table";
 import type { Channel, Connection as ConnectionInfo, Consumer, Overview } from "../types";
-import { Arguments, Badge, Empty, List, Loaded, Section } from "../ui";
-import { ConnectionLink } from "./client";
+import { Arguments, Badge, Crumb, Empty, List, Loaded, Section } from "../ui";
+import { ChannelLink, ConnectionLink, prefetch } from "./client";
 import { CloseConnection } from "./close";
 import { NameFilter, Paged, usePages } from "./paged";
 
@@ -65,6 +66,9 @@ const columns: Column<ConnectionInfo>[] = [
   { title: "Broker", sort: "node", wide: true, cell: (c) => c.node },
 ];
 
+export const modeOf = (c: Pick<Channel, "confirm" | "transactional">): string =>
+  c.confirm ? "confirms" : c.transactional ? "transactions" : "–";
+
 const channelColumns: Column<Channel>[] = [
   {
     title: "Channel",
@@ -75,17 +79,17 @@ const channelColumns: Column<Channel>[] = [
         <a href={link(["connections", c.connection_details.name])}>
           {c.connection_details.user_provided_name || c.connection_details.name}
         </a>
-        <span class="muted">channel {c.number}</span>
+        <ChannelLink of={c} />
       </span>
     ),
   },
   { title: "User", sort: "user", ascending: true, wide: true, cell: (c) => c.user },
-  { title: "Mode", wide: true, cell: (c) => (c.confirm ? "confirms" : c.transactional ? "transactions" : "–") },
+  { title: "Mode", wide: true, cell: modeOf },
   {
     title: "Prefetch",
     sort: "prefetch_count",
     number: true,
-    cell: (c) => (c.prefetch_count ? count(c.prefetch_count) : "no limit"),
+    cell: prefetch,
   },
   { title: "Consumers", sort: "consumer_count", number: true, medium: true, cell: (c) => count(c.consumer_count) },
   { title: "Unacked", sort: "messages_unacknowledged", number: true, cell: (c) => count(c.messages_unacknowledged) },
@@ -114,7 +118,7 @@ const channelColumns: Column<Channel>[] = [
 
 /** ownColumns defines the table of one connection's channels. */
 const ownColumns: Column<Channel>[] = [
-  { title: "Channel", cell: (c) => `channel ${c.number}` },
+  { title: "Channel", cell: (c) => <ChannelLink of={c} /> },
   {
     title: "Consumes from",
     cell: (c) =>
@@ -131,7 +135,7 @@ const ownColumns: Column<Channel>[] = [
   ...channelColumns.slice(2),
 ];
 
-const consumerColumns: Column<Consumer>[] = [
+export const consumerColumns: Column<Consumer>[] = [
   { title: "Consumer", cell: (c) => c.consumer_tag },
   {
     title: "Queue",
@@ -148,7 +152,7 @@ const consumerColumns: Column<Consumer>[] = [
     title: "Prefetch",
     sort: "prefetch_count",
     number: true,
-    cell: (c) => (c.prefetch_count ? count(c.prefetch_count) : "no limit"),
+    cell: prefetch,
   },
   { title: "Acknowledges", wide: true, cell: (c) => (c.ack_required ? "yes" : "no") },
 ];
@@ -258,9 +262,7 @@ export function Connection({ route: { path } }: { route: Route }) {
   const [closing, close] = useState(false);
   return (
     <>
-      <nav aria-label="You are here" class="crumbs">
-        <a href={link(["connections"])}>Connections</a>
-      </nav>
+      <Crumb to="connections" title="Connections" />
       <Loaded poll={connection}>
         {(c) => (
           <>
@@ -274,6 +276,16 @@ export function Connection({ route: { path } }: { route: Route }) {
                 </button>
               )}
             </div>
+            <LiveCharts
+              at={connection.at}
+              charts={[
+                [
+                  "Traffic",
+                  (n) => `${size(n)}/s`,
+                  { "From the client": c.recv_oct_details.rate, "To the client": c.send_oct_details.rate },
+                ],
+              ]}
+            />
             <div class="columns">
               <Section title="About">
                 <List
@@ -283,6 +295,9 @@ export function Connection({ route: { path } }: { route: Route }) {
                     ["Since", `${moment(c.connected_at)} (${duration(Date.now() - c.connected_at)})`],
                     ["Broker", c.node],
                     ["Protocol", `${c.protocol}${c.ssl ? ` with ${c.ssl_protocol}` : ", without TLS"}`],
+                    ["Cipher", c.ssl_cipher],
+                    ["Certificate", c.peer_cert_subject],
+                    ["Login", c.auth_mechanism],
                     ["Container id", c.container_id],
                     ["Heartbeat", c.timeout ? `${c.timeout} s` : "none"],
                     ["Largest frame", size(c.frame_max)],

@@ -1,7 +1,9 @@
 import { useState } from "preact/hooks";
 import { call } from "../api";
-import { Failed, useAction } from "../form";
+import { useApp } from "../app";
+import { Failed, Field, useAction } from "../form";
 import { size } from "../format";
+import { usePoll } from "../poll";
 import { Section } from "../ui";
 
 /** Definitions exports and imports the cluster's definitions: everything except messages. */
@@ -58,5 +60,34 @@ export function Definitions() {
         </form>
       </Section>
     </div>
+  );
+}
+
+export function ClusterName() {
+  const { tell } = useApp();
+  const { data } = usePoll<{ name: string }>("cluster-name", 60_000);
+  const [typed, type] = useState<string>();
+  const { busy, failure, run } = useAction();
+  const name = typed ?? data?.name ?? "";
+  const rename = async () => {
+    await call("PUT", "cluster-name", { name });
+    tell(`The cluster is called “${name}”.`);
+  };
+  return (
+    <form
+      class="card"
+      onSubmit={(e) => {
+        e.preventDefault();
+        run(rename);
+      }}
+    >
+      <div class="bar end">
+        <Field label="Name" value={name} set={type} required />
+        <button type="submit" class="main" disabled={busy}>
+          Rename the cluster
+        </button>
+      </div>
+      <Failed why={failure} />
+    </form>
   );
 }

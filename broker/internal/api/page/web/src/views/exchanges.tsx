@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { LiveCharts } from "../chart";
 import { Dialog, Form } from "../form";
 import { exchangeName, plural, rate } from "../format";
 import { usePoll } from "../poll";
@@ -8,7 +9,7 @@ import { link, type Route } from "../route";
 import { Described } from "../settings/described";
 import type { Column } from "../table";
 import type { Binding, Exchange as ExchangeInfo } from "../types";
-import { Badge, Empty, List, Loaded, Section } from "../ui";
+import { Badge, Crumb, Empty, List, Loaded, Section } from "../ui";
 import { Bind, WhereTo } from "./bind";
 import { NewExchange } from "./declare";
 import { NameFilter, Paged, usePages } from "./paged";
@@ -94,9 +95,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
   };
   return (
     <>
-      <nav aria-label="You are here" class="crumbs">
-        <a href={link(["exchanges"])}>Exchanges</a>
-      </nav>
+      <Crumb to="exchanges" title="Exchanges" />
       <Loaded poll={exchange}>
         {(x) => {
           const mine = !x.name.startsWith("amq.") && x.name !== "";
@@ -150,12 +149,20 @@ export function Exchange({ route: { path } }: { route: Route }) {
                   </Section>
                 </>
               )}
+              <LiveCharts
+                at={exchange.at}
+                charts={[
+                  [
+                    "Rates",
+                    rate,
+                    { In: x.message_stats?.publish_in_details?.rate, Out: x.message_stats?.publish_out_details?.rate },
+                  ],
+                ]}
+              />
               <Section title="About">
                 <List
                   items={[
-                    ["In", rate(x.message_stats?.publish_in_details?.rate)],
-                    ["Out", rate(x.message_stats?.publish_out_details?.rate)],
-                    ["Policy", x.policy],
+                    ["Policy", x.policy && <a href={link(["policies", vhost, x.policy])}>{x.policy}</a>],
                     ["Arguments", <Described key="a" table={x.arguments} />],
                   ]}
                 />

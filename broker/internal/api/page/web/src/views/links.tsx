@@ -7,9 +7,9 @@ import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
 import { type Column, Pager, Table } from "../table";
 import type { Link, LinkEnd, Move } from "../types";
-import { Badge, Empty, Loaded } from "../ui";
+import { Badge, Crumb, Empty, Loaded } from "../ui";
 import { type Edited, EditLink, hideSecrets, type Parameter } from "./link";
-import { Buttons, Listed, type Removal, Remove } from "./listed";
+import { Buttons, Listed, type Removal, Remove, within } from "./listed";
 import { Moves, Request, StopMove } from "./moves";
 
 const pageSize = 50;
@@ -154,8 +154,10 @@ const upstreamColumns = ({ edit, remove }: Dialogs): Column<Parameter>[] => [
   },
 ];
 
-/** Links lists shovels, federation links and moves, those that are down first. */
-export function Links({ route: { query } }: { route: Route }) {
+/** Links lists shovels, federation links and moves, those that are down first. An address may name one shovel or upstream. */
+export function Links({ route: { path, query } }: { route: Route }) {
+  const [, vhost, name] = path;
+  const scope = { vhost, name };
   const links = usePoll<Link[]>("links");
   const moves = usePoll<Move[]>("moves");
   const { makesPolicies } = useApp().rights;
@@ -173,12 +175,15 @@ export function Links({ route: { query } }: { route: Route }) {
     number: true,
     cell: (l) => <Actions of={l} edit={edit} remove={remove} done={again} />,
   };
-  const list = (all: Link[]) => {
+  const list = (known: Link[]) => {
+    const all = known.filter((l) => within(scope, { vhost: l.vhost, name: l.upstream ?? l.name }));
     const rows = [...all.filter(isDown), ...(onlyDown ? [] : all.filter((l) => !isDown(l)))];
     if (all.length > 0 && rows.length === 0) return <Empty title="No link needs attention." />;
     if (rows.length === 0) {
       return (
-        <Empty title="There are no links.">Shovels and federation pass messages between queues and clusters.</Empty>
+        <Empty title={name ? "No link has this name." : "There are no links."}>
+          Shovels and federation pass messages between queues and clusters.
+        </Empty>
       );
     }
     const pages = Math.ceil(rows.length / pageSize);
@@ -199,8 +204,9 @@ export function Links({ route: { query } }: { route: Route }) {
   };
   return (
     <>
+      {name && <Crumb to="links" title="Shovels and federation" />}
       <div class="bar">
-        <h1>Links</h1>
+        <h1>{name ?? "Shovels and federation"}</h1>
         <Check
           label="Needs attention"
           value={onlyDown}
@@ -222,14 +228,15 @@ export function Links({ route: { query } }: { route: Route }) {
             title="Federation upstreams"
             columns={upstreamColumns({ edit, remove })}
             rowKey={(p) => `${p.vhost}\n${p.name}`}
+            only={(p) => within(scope, p)}
             add="New upstream"
             create={() => edit({ component: "federation-upstream" })}
-            empty={<Empty title="There are no upstreams." />}
+            empty={<Empty title={name ? "No upstream has this name." : "There are no upstreams."} />}
           />
         </div>
       )}
       {edited && <EditLink edited={edited} close={() => edit(undefined)} done={again} />}
-      <Moves poll={moves} title="Moves that have ended" only={(m) => !!m.ended} />
+      <Moves poll={moves} title="Moves that have ended" only={(m) => !!m.ended && within(scope, m)} />
       {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
     </>
   );

@@ -3,7 +3,7 @@ import { call } from "../api";
 import { Dialog, Form } from "../form";
 import type { Poll } from "../poll";
 import { type Column, Table } from "../table";
-import { Loaded, Section } from "../ui";
+import { Gone, Loaded, Section } from "../ui";
 
 /** Listed is a list with a button that adds an item. */
 export function Listed<T>({
@@ -13,7 +13,8 @@ export function Listed<T>({
   rowKey,
   add,
   create,
-  empty,
+  empty = <Gone />,
+  only,
 }: {
   poll: Poll<T[]>;
   title: string;
@@ -22,6 +23,7 @@ export function Listed<T>({
   add: string;
   create?: () => void; // undefined if the user may not add items
   empty?: ComponentChildren;
+  only?: (row: T) => boolean; // selects the rows
 }) {
   return (
     <Section
@@ -35,11 +37,24 @@ export function Listed<T>({
       }
     >
       <Loaded poll={poll}>
-        {(rows) => (rows.length > 0 ? <Table label={title} columns={columns} rows={rows} rowKey={rowKey} /> : empty)}
+        {(all) => {
+          const rows = only ? all.filter(only) : all;
+          return rows.length > 0 ? <Table label={title} columns={columns} rows={rows} rowKey={rowKey} /> : empty;
+        }}
       </Loaded>
     </Section>
   );
 }
+
+/** Scope holds the names in the address of one object. It is empty for a whole list. */
+export interface Scope {
+  vhost?: string;
+  name?: string;
+}
+
+/** within reports whether a scope includes an object. */
+export const within = (scope: Scope, of: Scope): boolean =>
+  (scope.vhost ?? of.vhost) === of.vhost && (scope.name ?? of.name) === of.name;
 
 export type Removal = { title: string; text: string; path: string };
 
@@ -62,13 +77,15 @@ export function Remove({ removal: r, close, done }: { removal: Removal; close: (
   );
 }
 
-export const Buttons = ({ edit, remove, name }: { edit: () => void; remove: () => void; name: string }) => (
+export const Buttons = ({ edit, remove, name }: { edit: () => void; remove?: () => void; name: string }) => (
   <span class="actions">
     <button type="button" class="link" aria-label={`Change ${name}`} onClick={edit}>
       Change
     </button>
-    <button type="button" class="link" aria-label={`Delete ${name}`} onClick={remove}>
-      Delete
-    </button>
+    {remove && (
+      <button type="button" class="link" aria-label={`Delete ${name}`} onClick={remove}>
+        Delete
+      </button>
+    )}
   </span>
 );

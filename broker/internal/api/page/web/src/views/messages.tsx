@@ -25,9 +25,16 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
   const stream = queue.type === "stream";
   const [offset, setOffset] = useState("");
   const [since, setSince] = useState("");
-  const [found, set] = useState<{ messages: Message[]; looked: number; next: string | null; match: string }>();
+  const [found, set] = useState<{
+    messages: Message[];
+    looked: number;
+    next: string | null;
+    match: string;
+    tag?: string;
+  }>();
   const [selected, select] = useState<Set<string>>(new Set());
   const [moving, move] = useState(retry && !stream && rights.may("write", queue.vhost, "amq.default"));
+  const [deleting, remove] = useState(false);
   const [ending, end] = useState<Ending>();
   const { busy, failure, run } = useAction();
   const path = at`queues/${queue.vhost}/${queue.name}/${delayed ? "delayed" : "messages"}`;
@@ -45,6 +52,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
         looked: (before?.looked ?? 0) + page.looked_at,
         next: page.next,
         match: text,
+        tag: before ? before.tag : page.queue_tag, // Ids from before a change of the tag must stay refused.
       });
       if (anew) select(new Set());
     });
@@ -109,6 +117,11 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           {!delayed && !stream && rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
             <button type="button" onClick={() => move(true)}>
               Retry or move…
+            </button>
+          )}
+          {!delayed && !stream && found?.tag && (
+            <button type="button" class="danger" disabled={selected.size === 0} onClick={() => remove(true)}>
+              Delete selected…
             </button>
           )}
         </form>
@@ -196,6 +209,15 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           }}
         />
       )}
+      {deleting && (
+        <DeleteMessages
+          path={path}
+          ids={[...selected]}
+          tag={found?.tag}
+          close={() => remove(false)}
+          done={() => load(true)}
+        />
+      )}
       {moving && (
         <MoveDialog
           queue={queue}
@@ -212,6 +234,24 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
         />
       )}
     </Section>
+  );
+}
+
+function DeleteMessages(props: { path: string; ids: string[]; tag?: string; close: () => void; done: () => void }) {
+  const { path, ids, tag, close, done } = props;
+  const { tell } = useApp();
+  const action = async () => {
+    const { messages: n } = await call<{ messages: number }>("POST", `${path}/delete`, { ids, queue_tag: tag });
+    const rest = n < ids.length ? ` of ${count(ids.length)}. The rest is with consumers, or has left the queue` : "";
+    tell(`Deleted ${plural(n, "message")}${rest}.`, !!rest);
+    done();
+  };
+  return (
+    <Dialog title={`Delete ${plural(ids.length, "message")}?`} close={close}>
+      <Form submit="Delete" danger action={action} close={close}>
+        <p>Deleted messages are gone for good, and are not dead-lettered.</p>
+      </Form>
+    </Dialog>
   );
 }
 

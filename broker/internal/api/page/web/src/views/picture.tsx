@@ -93,7 +93,9 @@ export function Picture({
         <Fan from={1} to={right} />
         <Ends bindings={out} side="destination" type={type} unbind={removed && ask} />
       </div>
-      {asked && <Unbind binding={asked} type={type} close={() => ask(undefined)} done={() => removed?.()} />}
+      {asked && (
+        <Unbind binding={asked} text={bindingText(asked, type)} close={() => ask(undefined)} done={() => removed?.()} />
+      )}
     </>
   );
 }
@@ -179,14 +181,14 @@ function Entry({ end, side, type, unbind }: { end: End } & Omit<EndsProps, "bind
   );
 }
 
-function Unbind({
+export function Unbind({
   binding: b,
-  type,
+  text,
   close,
   done,
 }: {
   binding: Binding;
-  type: string;
+  text: string; // describes the messages that the binding matches
   close: () => void;
   done: () => void;
 }) {
@@ -207,7 +209,7 @@ function Unbind({
         }}
       >
         <p>
-          It gets no more messages from “{b.source}” with <code>{bindingText(b, type)}</code>.
+          It gets no more messages from “{b.source}” with <code>{text}</code>.
         </p>
       </Form>
     </Dialog>

@@ -3,14 +3,16 @@ import { at } from "../api";
 import { useApp } from "../app";
 import { count } from "../format";
 import { usePoll } from "../poll";
+import { link } from "../route";
 import { Described } from "../settings/described";
 import type { Column } from "../table";
 import type { Policy, Vhost } from "../types";
 import { Empty } from "../ui";
-import { Buttons, Listed, type Removal, Remove } from "./listed";
+import { Buttons, Listed, type Removal, Remove, type Scope, within } from "./listed";
 import { type Edited, EditPolicy } from "./policy";
 
-export function Policies() {
+/** Policies lists all policies, or one. */
+export function Policies(scope: Scope) {
   const { rights } = useApp();
   const policies = usePoll<Policy[]>("policies", 15_000);
   const operators = usePoll<Policy[]>(rights.administrates ? "operator-policies" : undefined, 15_000);
@@ -18,7 +20,10 @@ export function Policies() {
   const [edited, edit] = useState<Edited>();
   const [removal, remove] = useState<Removal>();
   const columns = (kind: Edited["kind"]): Column<Policy>[] => [
-    { title: "Policy", cell: (p) => p.name },
+    {
+      title: "Policy",
+      cell: (p) => (kind === "policies" ? <a href={link(["policies", p.vhost, p.name])}>{p.name}</a> : p.name),
+    },
     { title: "Virtual host", wide: true, cell: (p) => p.vhost },
     {
       title: "For",
@@ -61,14 +66,17 @@ export function Policies() {
         columns={columns("policies")}
         rowKey={(p) => `${p.vhost}\n${p.name}`}
         add="New policy"
-        create={rights.makesPolicies ? () => edit({ policy: {}, kind: "policies" }) : undefined}
+        only={(p) => within(scope, p)}
+        create={rights.makesPolicies && !scope.name ? () => edit({ policy: {}, kind: "policies" }) : undefined}
         empty={
-          <Empty title="There are no policies.">
-            A policy gives arguments to all queues and exchanges with certain names, such as a maximum length.
-          </Empty>
+          scope.name ? undefined : (
+            <Empty title="There are no policies.">
+              A policy gives arguments to all queues and exchanges with certain names, such as a maximum length.
+            </Empty>
+          )
         }
       />
-      {rights.administrates && (
+      {rights.administrates && !scope.name && (
         <Listed
           poll={operators}
           title="Operator policies"

@@ -7,14 +7,14 @@ import { usePoll } from "../poll";
 import { link, type Route } from "../route";
 import { Described } from "../settings/described";
 import { type Column, Table } from "../table";
-import type { Binding, ChannelDetails, Cluster, Consumer, Details, Holder, Move, Queue as QueueInfo } from "../types";
-import { Badge, Empty, List, Loaded, Section } from "../ui";
+import type { ChannelDetails, Cluster, Consumer, Details, Holder, Move, Queue as QueueInfo } from "../types";
+import { Badge, Crumb, Empty, List, Loaded, Section } from "../ui";
 import { QueueAttention, Reasons } from "./attention";
-import { ConnectionLink } from "./client";
+import { Bindings } from "./bind";
+import { ChannelLink, ConnectionLink, prefetch } from "./client";
 import { CloseConnection } from "./close";
 import { Messages } from "./messages";
 import { Moves } from "./moves";
-import { conditionOf } from "./picture";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
 import { Readers } from "./readers";
@@ -43,9 +43,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
   const moves = usePoll<Move[]>(`${at`moves/${vhost}`}?${new URLSearchParams({ queue: name })}`);
   return (
     <>
-      <nav aria-label="You are here" class="crumbs">
-        <a href={link(["queues"])}>Queues</a>
-      </nav>
+      <Crumb to="queues" title="Queues" />
       <Loaded poll={queue} gone={<a href={link(["events"], { search: name })}>See who deleted it</a>}>
         {(q) => (
           <>
@@ -134,7 +132,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                     ["Consumer timeouts", q.consumer_timeouts > 0 && count(q.consumer_timeouts)],
                     ["Ack quorum", q.ack_quorum],
                     ["Arguments", <Described key="a" table={q.arguments} queue={q} />],
-                    ["Policy", q.policy && <a href={link(["policies"])}>{q.policy}</a>],
+                    ["Policy", q.policy && <a href={link(["policies", vhost, q.policy])}>{q.policy}</a>],
                     ["Operator policy", q.operator_policy],
                     [
                       "Set by policies",
@@ -220,36 +218,20 @@ function Places({ queue: q }: { queue: QueueInfo }) {
   );
 }
 
-/** Bindings shows where the queue's messages come from. */
-function Bindings({ queue: q }: { queue: QueueInfo }) {
-  const bindings = usePoll<Binding[]>(at`queues/${q.vhost}/${q.name}/bindings`, 30_000);
-  return (
-    <Section title="Bindings">
-      <Loaded poll={bindings}>
-        {(list) => (
-          <ul class={list.length > 10 ? "arguments many" : "arguments"}>
-            {list.map((b) =>
-              b.source === "" ? (
-                <li key="">Messages to the default exchange with the queue's name as their routing key.</li>
-              ) : (
-                <li key={b.source + b.properties_key}>
-                  <a href={link(["exchanges", b.vhost, b.source])}>{b.source}</a> <code>{conditionOf(b)}</code>
-                </li>
-              ),
-            )}
-          </ul>
-        )}
-      </Loaded>
-    </Section>
-  );
-}
-
 const consumerColumns: Column<Consumer>[] = [
-  { title: "Consumer", cell: (c) => c.consumer_tag },
+  {
+    title: "Consumer",
+    cell: (c) => (
+      <>
+        {c.consumer_tag} {c.activity_status === "waiting" && <Badge>waiting</Badge>}
+      </>
+    ),
+  },
   { title: "Connection", cell: (c) => <ConnectionLink of={c.channel_details} /> },
+  { title: "Channel", cell: (c) => <ChannelLink of={c.channel_details} />, wide: true },
   { title: "User", cell: (c) => c.channel_details.user, wide: true },
   { title: "Broker", cell: (c) => c.channel_details.node, wide: true },
-  { title: "Prefetch", number: true, cell: (c) => (c.prefetch_count ? count(c.prefetch_count) : "no limit") },
+  { title: "Prefetch", number: true, cell: prefetch },
   { title: "Acknowledges", wide: true, cell: (c) => (c.ack_required ? "yes" : "no") },
 ];
 

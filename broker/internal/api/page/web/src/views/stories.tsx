@@ -82,7 +82,7 @@ const exact = new Intl.DateTimeFormat(undefined, {
 function Cause({ vhost, exchange, step }: { vhost: string; exchange: string; step: Step }) {
   if (step.kind === "unroutable" && exchange)
     return <a href={link(["exchanges", vhost, exchange])}>See the bindings</a>;
-  const event = { purged: "queue.purged", queue_deleted: "queue.deleted" }[step.reason ?? ""];
+  const event = { purged: "purged", queue_deleted: "queue.deleted" }[step.reason ?? ""];
   return event ? <a href={link(["events"], { search: `${event} ${step.queue}` })}>See who did that</a> : null;
 }
 
@@ -206,7 +206,17 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
   );
 }
 
-const Results = ({ vhost, found, follows }: { vhost: string; found: Found; follows: boolean }) => (
+const Results = ({
+  vhost,
+  found,
+  follows,
+  byQueue,
+}: {
+  vhost: string;
+  found: Found;
+  follows: boolean;
+  byQueue: boolean;
+}) => (
   <>
     {found.stories.map((story) => (
       <Told key={story.steps[0]?.position} vhost={vhost} story={story} />
@@ -214,6 +224,7 @@ const Results = ({ vhost, found, follows }: { vhost: string; found: Found; follo
     {found.stories.length === 0 && found.before === null && (
       <Empty title={follows && found.running ? "Waiting for messages…" : "No message matches."}>
         You see only the steps in queues that you may read.
+        {byQueue && " A trace records only 100 queues of a route. If the message went to more, search without a queue."}
       </Empty>
     )}
     {found.gaps.length > 0 && (
@@ -289,7 +300,7 @@ export function Stories({ route: { path: parts, query } }: { route: Route }) {
           <Conditions given={given} search={search} />
           <Failed why={failure ?? ""} />
           {found ? (
-            <Results vhost={vhost} found={found} follows={follows} />
+            <Results vhost={vhost} found={found} follows={follows} byQueue={!!query.get("queue")} />
           ) : (
             !failure && <p class="muted">Searching…</p>
           )}

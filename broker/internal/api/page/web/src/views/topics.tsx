@@ -15,7 +15,15 @@ interface TopicPermission {
 }
 
 /** TopicPermissions edits the routing keys that users may use to publish to and bind from topic exchanges. */
-export function TopicPermissions({ users, vhosts }: { users: string[]; vhosts: string[] }) {
+export function TopicPermissions({
+  users,
+  vhosts,
+  only,
+}: {
+  users: string[];
+  vhosts: string[];
+  only: (p: TopicPermission) => boolean;
+}) {
   const permissions = usePoll<TopicPermission[]>("topic-permissions", 15_000);
   const [edited, edit] = useState<Partial<TopicPermission>>();
   const [removal, remove] = useState<Removal>();
@@ -50,6 +58,7 @@ export function TopicPermissions({ users, vhosts }: { users: string[]; vhosts: s
         title="Topic permissions"
         columns={columns}
         rowKey={(p) => `${p.vhost}\n${p.user}\n${p.exchange}`}
+        only={only}
         add="New topic permission"
         create={() => edit({})}
         empty={<Empty title="There are none.">Users with write permission may use any routing key.</Empty>}
@@ -81,7 +90,8 @@ function Edit({
   close: () => void;
   done: () => void;
 }) {
-  const [user, setUser] = useState(p.user ?? users[0] ?? "");
+  const [chosen, setUser] = useState(p.user);
+  const user = chosen ?? users[0] ?? ""; // The list may arrive late.
   const [vhost, setVhost] = useVhost(vhosts, p.vhost);
   const [exchange, setExchange] = useState(p.exchange ?? "amq.topic");
   const [write, setWrite] = useState(p.write ?? ".*");

@@ -3,11 +3,12 @@ import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
 import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
+import { link } from "../route";
 import type { Column } from "../table";
-import type { Account, Vhost } from "../types";
+import type { Account } from "../types";
 import { Badge, Empty } from "../ui";
 import { limitsText, useLimits } from "./limits";
-import { Buttons, Listed, type Removal, Remove } from "./listed";
+import { Buttons, Listed, type Removal, Remove, type Scope, within } from "./listed";
 import { TopicPermissions } from "./topics";
 
 interface Permission {
@@ -26,16 +27,19 @@ const tags: [string, string][] = [
   ["administrator", "administrator: everything"],
 ];
 
-export function Users() {
+/** Users lists all users, or the one with the given name. With forLimits it creates and deletes none. */
+export function Users({ name, forLimits }: { name?: string; forLimits?: boolean }) {
   const { rights } = useApp();
   const users = usePoll<Account[]>("users", 15_000);
-  const permissions = usePoll<Permission[]>("permissions", 15_000);
-  const vhosts = usePoll<Vhost[]>("vhosts?columns=name", 60_000).data ?? [];
   const [edited, edit] = useState<Partial<Account>>();
-  const [permitted, permit] = useState<Partial<Permission>>();
   const [removal, remove] = useState<Removal>();
+  const [changes, count] = useState(0); // Each change of a user loads the permissions anew.
+  const again = () => {
+    users.again();
+    count(changes + 1);
+  };
   const columns: Column<Account>[] = [
-    { title: "User", cell: (u) => u.name },
+    { title: "User", cell: (u) => <a href={link(["users", u.name])}>{u.name}</a> },
     {
       title: "Tags",
       cell: (u) =>
@@ -50,7 +54,7 @@ export function Users() {
         ),
     },
     { title: "Password", wide: true, cell: (u) => (u.password_hash ? "yes" : "none: can't log in") },
-    { title: "Limits", wide: true, cell: (u) => limitsText(u.limits) },
+    { title: "Limits", cell: (u) => limitsText(u.limits) },
     {
       title: "Actions",
       number: true,
@@ -58,18 +62,55 @@ export function Users() {
         <Buttons
           name={u.name}
           edit={() => edit(u)}
-          remove={() =>
-            remove({
-              title: `Delete user “${u.name}”?`,
-              text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions are deleted too, and their connections are closed.`,
-              path: at`users/${u.name}`,
-            })
+          remove={
+            forLimits
+              ? undefined
+              : () =>
+                  remove({
+                    title: `Delete user “${u.name}”?`,
+                    text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions are deleted too, and their connections are closed.`,
+                    path: at`users/${u.name}`,
+                  })
           }
         />
       ),
     },
   ];
-  const permissionColumns: Column<Permission>[] = [
+  return (
+    <>
+      <Listed
+        poll={users}
+        title="Users"
+        columns={columns}
+        rowKey={(u) => u.name}
+        only={(u) => within({ name }, u)}
+        add="New user"
+        create={name || forLimits ? undefined : () => edit({})}
+      />
+      {!forLimits && <Permissions key={changes} name={name} users={users.data?.map((u) => u.name) ?? []} />}
+      {edited && <EditUser user={edited} close={() => edit(undefined)} done={again} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+    </>
+  );
+}
+
+/** useChoices returns the names in a list of the API, unless the names are given. */
+function useChoices(list: string, given?: string[]): string[] {
+  const { data = [] } = usePoll<{ name: string }[]>(given ? undefined : `${list}?columns=name`, 15_000);
+  return given ?? data.map((one) => one.name);
+}
+
+/** Permissions lists the permissions of all users, of one user, or in one virtual host. */
+export function Permissions({ users, ...scope }: Scope & { users?: string[] }) {
+  const permissions = usePoll<Permission[]>("permissions", 15_000);
+  const choices = {
+    users: useChoices("users", scope.name ? [scope.name] : users),
+    vhosts: useChoices("vhosts", scope.vhost ? [scope.vhost] : undefined),
+  };
+  const only = (p: { user: string; vhost: string }) => within(scope, { vhost: p.vhost, name: p.user });
+  const [permitted, permit] = useState<Partial<Permission>>();
+  const [removal, remove] = useState<Removal>();
+  const columns: Column<Permission>[] = [
     { title: "User", cell: (p) => p.user },
     { title: "Virtual host", cell: (p) => p.vhost },
     { title: "Configure", wide: true, cell: (p) => <code>{p.configure || "nothing"}</code> },
@@ -93,41 +134,23 @@ export function Users() {
       ),
     },
   ];
-  const again = () => {
-    users.again();
-    permissions.again();
-  };
   return (
     <>
       <Listed
-        poll={users}
-        title="Users"
-        columns={columns}
-        rowKey={(u) => u.name}
-        add="New user"
-        create={() => edit({})}
-      />
-      <Listed
         poll={permissions}
         title="Permissions"
-        columns={permissionColumns}
+        columns={columns}
         rowKey={(p) => `${p.vhost}\n${p.user}`}
+        only={only}
         add="New permission"
         create={() => permit({})}
-        empty={<Empty title="No user has permissions yet." />}
+        empty={<Empty title="There are no permissions yet." />}
       />
-      <TopicPermissions users={users.data?.map((u) => u.name) ?? []} vhosts={vhosts.map((v) => v.name)} />
-      {edited && <EditUser user={edited} close={() => edit(undefined)} done={again} />}
+      <TopicPermissions {...choices} only={only} />
       {permitted && (
-        <EditPermission
-          permission={permitted}
-          users={users.data?.map((u) => u.name) ?? []}
-          vhosts={vhosts.map((v) => v.name)}
-          close={() => permit(undefined)}
-          done={again}
-        />
+        <EditPermission permission={permitted} {...choices} close={() => permit(undefined)} done={permissions.again} />
       )}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} done={permissions.again} />}
     </>
   );
 }
@@ -184,7 +207,8 @@ function EditPermission({
   close: () => void;
   done: () => void;
 }) {
-  const [user, setUser] = useState(p.user ?? users[0] ?? "");
+  const [chosen, setUser] = useState(p.user);
+  const user = chosen ?? users[0] ?? ""; // The list may arrive late.
   const [vhost, setVhost] = useVhost(vhosts, p.vhost);
   const [configure, setConfigure] = useState(p.configure ?? ".*");
   const [write, setWrite] = useState(p.write ?? ".*");

@@ -7,21 +7,26 @@ import { link } from "../route";
 import type { Column } from "../table";
 import type { Vhost } from "../types";
 import { limitsText, useLimits } from "./limits";
-import { Buttons, Listed, type Removal, Remove } from "./listed";
+import { Buttons, Listed, type Removal, Remove, within } from "./listed";
 
-export function Vhosts() {
+/** Vhosts lists all virtual hosts, or the one with the given name. With forLimits it creates and deletes none. */
+export function Vhosts({ name, forLimits }: { name?: string; forLimits?: boolean }) {
   const vhosts = usePoll<Vhost[]>("vhosts", 10_000);
   const limits = usePoll<{ vhost: string; value: Record<string, number> }[]>("vhost-limits", 15_000);
   const of = (name: string) => limits.data?.find((l) => l.vhost === name)?.value ?? {};
   const [edited, edit] = useState<Partial<Vhost>>();
   const [removal, remove] = useState<Removal>();
   const columns: Column<Vhost>[] = [
-    { title: "Virtual host", cell: (v) => <a href={link(["queues"], { vhost: v.name })}>{v.name}</a> },
+    { title: "Virtual host", cell: (v) => <a href={link(["vhosts", v.name])}>{v.name}</a> },
     { title: "Description", wide: true, cell: (v) => v.description },
-    { title: "Messages", number: true, cell: (v) => count(v.messages) },
+    {
+      title: "Messages",
+      number: true,
+      cell: (v) => <a href={link(["queues"], { vhost: v.name })}>{count(v.messages)}</a>,
+    },
     { title: "Queue type", wide: true, cell: (v) => v.default_queue_type },
     { title: "Firehose", wide: true, cell: (v) => (v.tracing ? "on" : "off") },
-    { title: "Limits", wide: true, cell: (v) => limitsText(of(v.name)) },
+    { title: "Limits", cell: (v) => limitsText(of(v.name)) },
     {
       title: "Actions",
       number: true,
@@ -29,12 +34,15 @@ export function Vhosts() {
         <Buttons
           name={v.name}
           edit={() => edit(v)}
-          remove={() =>
-            remove({
-              title: `Delete virtual host “${v.name}”?`,
-              text: `This also deletes its queues and ${plural(v.messages, "message")}.`,
-              path: at`vhosts/${v.name}`,
-            })
+          remove={
+            forLimits
+              ? undefined
+              : () =>
+                  remove({
+                    title: `Delete virtual host “${v.name}”?`,
+                    text: `This also deletes its queues and ${plural(v.messages, "message")}.`,
+                    path: at`vhosts/${v.name}`,
+                  })
           }
         />
       ),
@@ -51,8 +59,9 @@ export function Vhosts() {
         title="Virtual hosts"
         columns={columns}
         rowKey={(v) => v.name}
+        only={(v) => within({ name }, v)}
         add="New virtual host"
-        create={() => edit({})}
+        create={name || forLimits ? undefined : () => edit({})}
       />
       {edited && <EditVhost vhost={edited} limits={of(edited.name ?? "")} close={() => edit(undefined)} done={again} />}
       {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}

@@ -1,0 +1,64 @@
+// Starts three brokers for a test.
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { createServer, type Server } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { TestContext } from "node:test";
+import { until } from "./browser";
+
+export const binary = process.env.MIRRORMQ ?? "";
+
+export async function listen(server: Server): Promise<number> {
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return (server.address() as AddressInfo).port;
+}
+
+function serve(flags: { amqp?: string; http?: string }) {
+  const origin = `http://${flags.http}`;
+  const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
+  const start = () => {
+    const child = spawn(binary, ["serve", ...args], { stdio: "ignore" });
+    return { child, ended: once(child, "exit") };
+  };
+  let running = start();
+  const ready = () => until(`${origin} is ready`, async () => (await fetch(`${origin}/readyz`)).ok);
+  return {
+    origin,
+    amqp: flags.amqp ?? "",
+    ready,
+    kill: () => running.child.kill("SIGKILL") && running.ended,
+    restart: () => {
+      running = start();
+      return ready();
+    },
+  };
+}
+
+/** cluster starts three brokers, which end with the test. */
+export async function cluster(t: TestContext) {
+  const holders = Array.from({ length: 9 }, () => createServer());
+  const addresses = (await Promise.all(holders.map(listen))).map((port) => `127.0.0.1:${port}`);
+  await Promise.all(holders.map((server) => once(server.close(), "close")));
+  const members = [0, 1, 2].map((i) => `b${i + 1}=${addresses[i]}`).join(",");
+  const dir = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
+  const brokers = [0, 1, 2].map((i) => {
+    const flags = {
+      name: `b${i + 1}`,
+      data: join(dir, String(i)),
+      cluster: members,
+      backbone: addresses[i],
+      amqp: addresses[3 + i],
+      http: addresses[6 + i],
+    };
+    return serve(flags);
+  });
+  t.after(async () => {
+    await Promise.all(brokers.map((b) => b.kill()));
+    await rm(dir, { recursive: true });
+  });
+  for (const b of brokers) await b.ready();
+  return brokers;
+}

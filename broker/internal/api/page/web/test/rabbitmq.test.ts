@@ -1,0 +1,312 @@
+// The tasks and the addresses that users know from RabbitMQ's page, on three brokers. All names are hostile.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { type TestContext, test } from "node:test";
+import axe from "axe-core";
+import type { Page } from "playwright-core";
+import type { Binding, Browsed, Channel, Cluster, Queue } from "../src/types";
+import { api, open, program, signIn, until } from "./browser";
+import { binary, cluster } from "./cluster";
+
+const options = program && binary ? {} : { skip: "this needs Chromium, and the mirrormq program in MIRRORMQ" };
+
+const hostile = (what: string) => `<img src=x onerror=alert(1)>${what} /%2F?#&'"`;
+const names = {
+  vhost: hostile("vhost"),
+  queue: hostile("queue"),
+  busy: hostile("busy"),
+  topic: hostile("topic"),
+  headers: hostile("headers"),
+  user: hostile("user"),
+  policy: hostile("policy"),
+  shovel: hostile("shovel"),
+  upstream: hostile("upstream"),
+  trace: hostile("trace"),
+};
+/** inPath has the same names, escaped for an address. */
+const inPath = Object.fromEntries(Object.entries(names).map(([k, v]) => [k, encodeURIComponent(v)])) as typeof names;
+const { vhost } = inPath;
+const queuePath = `queues/${vhost}/${inPath.queue}`;
+
+type Broker = Awaited<ReturnType<typeof cluster>>[number];
+
+interface Scene {
+  page: Page;
+  brokers: Broker[];
+  channel: Channel;
+  ask: <T>(method: string, path: string, body?: unknown) => Promise<T>;
+  go: (address: string) => Promise<unknown>;
+}
+
+/** definitions has each hostile object, and beside it one called "other". */
+function definitions() {
+  const inVhost = (list: object[]) => list.map((one) => ({ vhost: names.vhost, durable: true, ...one }));
+  const both = (name: string, rest: object) => inVhost([name, "other"].map((one) => ({ name: one, ...rest })));
+  const all = { configure: ".*", write: ".*", read: ".*" };
+  const uri = `amqp:///${vhost}`;
+  const shovel = { "src-uri": uri, "src-queue": "from", "dest-uri": uri, "dest-queue": "to" };
+  return {
+    vhosts: [{ name: names.vhost }, { name: "other" }],
+    users: [names.user, "other"].map((name) => ({ name, password: "secret", tags: "" })),
+    permissions: [
+      ...inVhost(["guest", names.user].map((user) => ({ user, ...all }))),
+      { user: "other", vhost: "other", ...all },
+    ],
+    queues: inVhost([{ name: names.queue, arguments: { "x-queue-type": "quorum" } }, { name: names.busy }]),
+    exchanges: inVhost([
+      { name: names.topic, type: "topic" },
+      { name: names.headers, type: "headers" },
+    ]),
+    policies: both(names.policy, { pattern: "^none$", definition: { "max-length": 9 } }),
+    parameters: [
+      ...both(names.shovel, { component: "shovel", value: shovel }),
+      ...both(names.upstream, { component: "federation-upstream", value: { uri } }),
+    ],
+  };
+}
+
+/** startScene opens the page of b1. A consumer is connected to b2. */
+async function startScene(t: TestContext): Promise<Scene> {
+  const brokers = await cluster(t);
+  const origin = brokers[0]?.origin;
+  const ask = <T>(method: string, path: string, body?: unknown) => api<T>(method, path, body, undefined, origin);
+  await ask("POST", "definitions", definitions());
+  await ask("PUT", `message-traces/${vhost}/${inPath.trace}`, {});
+  const url = `amqp://${brokers[1]?.amqp}/${vhost}`;
+  const consumer = spawn(binary, ["consume", names.busy, "--follow", "--url", url], { stdio: "ignore" });
+  t.after(() => consumer.kill("SIGKILL"));
+  const consumers = async () => (await ask<Queue>("GET", `queues/${vhost}/${inPath.busy}`)).consumer_details;
+  await until("the consumer has begun", async () => (await consumers()).length > 0);
+  const [first] = await consumers();
+  const channel = await ask<Channel>("GET", `channels/${encodeURIComponent(first?.channel_details.name ?? "")}`);
+  const browser = await open();
+  t.after(() => browser.close());
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, bypassCSP: true });
+  await page.goto(`${origin}/`);
+  await signIn(page);
+  await page.getByText("Sign out").waitFor();
+  const go = async (address: string) => {
+    await page.goto(`${origin}/#/none`); // The previous view must not pass for the next one.
+    await page.getByText("There is no such page.").waitFor();
+    await page.goto(`${origin}/#/${address}`);
+  };
+  return { page, brokers, channel, ask, go };
+}
+
+async function bindAndUnbind({ page, ask, go }: Scene): Promise<void> {
+  const bound = async () =>
+    (await ask<Binding[]>("GET", `${queuePath}/bindings`))
+      .filter((b) => b.source)
+      .map((b) => [b.source, b.routing_key, b.arguments]);
+  const dialog = page.getByRole("dialog");
+  const key = hostile("key~");
+  await go(queuePath);
+  await page.getByRole("button", { name: "New binding" }).click();
+  await dialog.getByLabel("From exchange").fill(names.topic);
+  await dialog.getByLabel("Routing key").fill(key);
+  await dialog.getByRole("button", { name: "Bind" }).click();
+  await page.getByRole("region", { name: "Bindings" }).getByText(key).waitFor();
+  assert.deepEqual(await bound(), [[names.topic, key, {}]]);
+
+  await page.getByRole("button", { name: "New binding" }).click();
+  await dialog.getByLabel("From exchange").fill(names.headers);
+  await dialog.getByLabel("Add a header").fill("format");
+  await page.keyboard.press("Enter");
+  await page.keyboard.type("pdf");
+  await dialog.getByRole("button", { name: "Bind" }).click();
+  await page.getByText("format=pdf").waitFor();
+  await page.getByLabel(`Unbind from ${names.topic}`).click();
+  await dialog.getByRole("button", { name: "Unbind" }).click();
+  await page.getByText(key).first().waitFor({ state: "detached" });
+  assert.deepEqual(await bound(), [[names.headers, "", { format: "pdf" }]]);
+}
+
+async function deleteOneMessage({ page, ask, go }: Scene): Promise<void> {
+  for (const payload of ["first", hostile("body"), "last"]) {
+    const message = { properties: {}, routing_key: names.queue, payload, payload_encoding: "string" };
+    await ask("POST", `exchanges/${vhost}/amq.default/publish`, message);
+  }
+  await go(`${queuePath}?look=true`);
+  await page.getByLabel("Select message 2").check();
+  await page.getByRole("button", { name: "Delete selected…" }).click();
+  await page.getByRole("dialog", { name: "Delete 1 message?" }).getByRole("button", { name: "Delete" }).click();
+  await page.getByText("Deleted 1 message.").waitFor();
+  await page.getByText(hostile("body")).waitFor({ state: "detached" });
+  const { messages } = await ask<Browsed>("GET", `${queuePath}/messages`);
+  assert.deepEqual(
+    messages.map((m) => m.payload),
+    ["first", "last"],
+  );
+}
+
+/** drawsLine waits until the chart with the title has a line between two points. */
+const drawsLine = (page: Page, title: string) =>
+  page.locator(`svg[aria-label^="${title}: now"] path[d*="L"]`).first().waitFor({ state: "attached" });
+
+async function followAConsumer({ page, go, channel }: Scene): Promise<void> {
+  await go(`queues/${vhost}/${inPath.busy}`);
+  await page.getByRole("link", { name: `channel ${channel.number}` }).click();
+  await page.getByRole("table", { name: "Consumers" }).getByRole("link", { name: names.busy }).waitFor();
+  await page.getByText(`guest, in ${names.vhost}`).waitFor();
+  await drawsLine(page, "Messages");
+  const { name, user_provided_name: given } = channel.connection_details;
+  await page
+    .getByRole("link", { name: given || name })
+    .first()
+    .click();
+  await drawsLine(page, "Traffic");
+}
+
+async function lookAtABroker({ page, go, brokers }: Scene): Promise<void> {
+  await go("cluster");
+  for (const [i, b] of brokers.entries()) {
+    const card = page.getByRole("region", { name: `Broker b${i + 1}` });
+    await card.getByText(`amqp ${b.amqp}`).waitFor();
+    await card.getByText(`http ${new URL(b.origin).host}`).waitFor();
+  }
+  await page.getByRole("link", { name: "b3", exact: true }).click();
+  await drawsLine(page, "Memory");
+  assert.equal(await page.getByRole("region", { name: /^Broker / }).count(), 1);
+}
+
+async function seeTypeAndLeader({ page, ask, go }: Scene): Promise<void> {
+  const { node } = await ask<Queue>("GET", queuePath);
+  await go("queues");
+  const row = page.getByRole("table", { name: "Queues" }).getByRole("row").filter({ hasText: names.queue });
+  for (const name of ["quorum", node]) await row.getByRole("cell", { name, exact: true }).waitFor();
+}
+
+async function permitAUser({ page, ask, go }: Scene): Promise<void> {
+  await go(`users/${inPath.user}`);
+  await page.getByRole("button", { name: "New permission" }).click();
+  await page.getByRole("dialog").getByLabel("Virtual host").selectOption("/");
+  await page.getByRole("button", { name: "Set the permissions" }).click();
+  await page.getByLabel(`Change ${names.user} in /`).waitFor();
+  assert.equal((await ask<{ read: string }>("GET", `permissions/%2F/${inPath.user}`)).read, ".*");
+}
+
+async function setALimit({ page, ask, go }: Scene): Promise<void> {
+  await go("limits");
+  await page.getByLabel(`Change ${names.vhost}`).click();
+  await page.getByLabel("Maximum queues").fill("77");
+  await page.getByRole("button", { name: "Change the virtual host" }).click();
+  await page.getByText("77 queues").waitFor();
+  assert.deepEqual(await ask("GET", `vhost-limits/${vhost}`), [{ vhost: names.vhost, value: { "max-queues": 77 } }]);
+  const deleting = page.getByRole("button", { name: /^Delete/ });
+  assert.equal(await deleting.count(), 0, "a button that seems to delete a limit must not delete its owner");
+}
+
+async function renameTheCluster({ page, ask, go }: Scene): Promise<void> {
+  await go("cluster-name");
+  await page.getByLabel("Name").fill(hostile("cluster"));
+  await page.getByRole("button", { name: "Rename the cluster" }).click();
+  await page.getByText("The cluster is called").waitFor();
+  assert.deepEqual(await ask("GET", "cluster-name"), { name: hostile("cluster") });
+}
+
+/** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
+function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
+  const connection = channel.connection_details;
+  const client = connection.user_provided_name || connection.name;
+  const links = "Shovels and federation";
+  const noErlang = "has no Erlang processes";
+  return [
+    ["", "Queues", "Backlog"],
+    ["cluster-name", "Cluster name", "Rename the cluster"],
+    ["nodes/b2", "Broker b2", "Listeners"],
+    ["nodes/rabbit%40b2", "Broker b2", "Listeners"],
+    ["nodes/rabbit%40old", "", "See all brokers"],
+    ["connections", "Connections", client],
+    [`connections/${encodeURIComponent(connection.name)}`, client, "Client properties"],
+    ["channels", "Channels", client],
+    [`channels/${encodeURIComponent(channel.name)}`, `Channel ${channel.number}`, names.busy],
+    ["exchanges", "Exchanges", names.topic],
+    [`exchanges/${vhost}/${inPath.topic}`, names.topic, "Test the routing"],
+    ["queues", "Queues", names.queue],
+    [queuePath, names.queue, "Bindings"],
+    ["vhosts", "Virtual hosts", names.vhost],
+    [`vhosts/${vhost}`, names.vhost, names.user],
+    ["users", "Users", names.user],
+    [`users/${inPath.user}`, names.user, names.vhost],
+    ["users/nobody", "nobody", "This does not exist"],
+    ["policies", "Policies", names.policy],
+    [`policies/${vhost}/${inPath.policy}`, names.policy, "^none$"],
+    ["limits", "Limits", names.user],
+    ["feature-flags", "", "has no feature flags"],
+    ["deprecated-features", "", "has no deprecated features"],
+    ["federation", links, "Federation upstreams"],
+    ["federation-upstreams", links, names.upstream],
+    [`federation-upstreams/${vhost}/${inPath.upstream}`, names.upstream, "amqp:///"],
+    ["shovels", links, names.shovel],
+    ["dynamic-shovels", links, names.shovel],
+    [`dynamic-shovels/${vhost}/${inPath.shovel}`, names.shovel, "queue from"],
+    ["stream/connections", "Connections", client],
+    [`stream/connections/${vhost}/${encodeURIComponent(connection.name)}`, client, "Client properties"],
+    ["stream/super-streams", "", "add_super_stream"],
+    ["traces", "Traces", names.trace],
+    ["traces/b1", "Traces", names.trace],
+    [`traces/node/b1/${vhost}/${inPath.trace}`, names.trace, "The trace holds"],
+    ["top", "", noErlang],
+    ["top/ets", "", noErlang],
+    ["top/b1/20", "", noErlang],
+    ["top/ets/b1/20", "", noErlang],
+    ["process/%3C0.1.0%3E", "", noErlang],
+  ];
+}
+
+async function openEachAddress(scene: Scene): Promise<void> {
+  const { page, go } = scene;
+  const main = page.getByRole("main");
+  await page.evaluate(axe.source);
+  for (const [address, heading, text] of addresses(scene)) {
+    await go(address);
+    if (heading) await main.getByRole("heading", { level: 1, name: heading }).waitFor();
+    await main.getByText(text).first().waitFor();
+    await main.getByText("Loading…").first().waitFor({ state: "detached" });
+    assert.equal(await page.locator("img").count(), 0, `#/${address} shows a name as HTML`);
+    if (!address.includes("/")) continue;
+    assert.equal(await main.getByText("other", { exact: true }).count(), 0, `#/${address} shows another object`);
+    if (!/^(nodes\/b2|channels|users|vhosts)/.test(address)) continue; // Other tests check the other views.
+    const faults = await page.evaluate<axe.AxeResults>("axe.run({ runOnly: ['wcag2a', 'wcag2aa'] })");
+    assert.deepEqual(
+      faults.violations.map((v) => `${v.id}: ${v.nodes[0]?.html}`),
+      [],
+    );
+  }
+}
+
+async function seeAFailoverAfterwards({ page, ask, brokers }: Scene): Promise<void> {
+  const { groups } = await ask<Cluster>("GET", "cluster");
+  const name = groups[1]?.leader ?? "";
+  const leader = brokers[Number(name.slice(1)) - 1];
+  const witness = brokers.find((b) => b !== leader);
+  assert.ok(leader && witness);
+  await leader.kill();
+  await until("another broker leads", async () => {
+    const { promotions } = await api<Cluster>("GET", "cluster", undefined, undefined, witness.origin);
+    return promotions.some((p) => p.from === name && ["gone", "silent"].includes(p.reason));
+  });
+  await leader.restart();
+  await page.goto(`${leader.origin}/#/cluster`);
+  await page.locator("summary", { hasText: `from ${name}` }).waitFor();
+  const changes = page.getByRole("table", { name: "Changes of leaders" });
+  const failovers = changes.getByRole("row", { name: new RegExp(`${name} → b. the previous leader was`) });
+  await failovers.first().waitFor();
+}
+
+test("a user of RabbitMQ finds the way", options, async (t) => {
+  const scene = await startScene(t);
+  const tasks = {
+    "a queue is bound and unbound in its own view": bindAndUnbind,
+    "one message is deleted": deleteOneMessage,
+    "a consumer leads to its channel and its connection, with their charts": followAConsumer,
+    "each broker has its listeners, and a view with charts": lookAtABroker,
+    "the list of queues has their types and leaders": seeTypeAndLeader,
+    "a user gets a permission in the user's own view": permitAUser,
+    "a limit is set": setALimit,
+    "the cluster is renamed": renameTheCluster,
+    "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
+    "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,
+  };
+  for (const [name, task] of Object.entries(tasks)) await t.test(name, () => task(scene));
+});
