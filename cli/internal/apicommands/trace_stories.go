@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
 
 const (
@@ -119,6 +120,9 @@ func findStories(c *cli.Context, name string) error {
 	if len(found.Stories) == 0 {
 		ui.Say(c, "no message matches, of those that you may read; the trace holds %s, and has removed %s older ones",
 			ui.Plural(found.Steps, "step"), ui.Thousands(found.Removed))
+	}
+	if len(found.Stories) == 0 && query.Get("queue") != "" {
+		ui.Say(c, "a trace records only %d queues of a route; if the message went to more, search without --queue", traces.MaxNames)
 	}
 	if len(found.Stories) > 0 && len(found.Gaps) > 0 { // Each story shows its own.
 		defer ui.Say(c, "the trace has %s, so it may lack other messages; --json lists them", ui.Plural(len(found.Gaps), "gap"))

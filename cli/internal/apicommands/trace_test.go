@@ -36,6 +36,7 @@ func TestTracesAreKeptFollowedAndSearched(t *testing.T) {
 	prints("trace list", "ended at")
 	prints("trace find t --header customer=17 --since 1h", "hello")
 	run("trace find t --step dead-lettered").Want(t, exit.OK, "no message matches")
+	run("trace find t --queue further").Want(t, exit.OK, "no message matches", "only 100 queues of a route")
 	kept.Stderr.WaitFor(t, "has ended")
 	run("trace delete t --yes").Want(t, exit.OK)
 	run("trace find t").Want(t, exit.NotFound, "no trace")
