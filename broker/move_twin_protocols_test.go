@@ -48,6 +48,14 @@ var httpVerbs = map[string]verb{
 	"browse": func(c *trialClient, _ []string) string {
 		return c.http("GET", c.path("/messages"), "", "messages.#.[id,payload,state,redelivered]")
 	},
+	"choose": func(c *trialClient, words []string) string {
+		status, text := bt.Try(c.t, c.at, bt.Guest, "GET", c.path("/messages"), "")
+		c.deletion = gjson.Get(text, fmt.Sprintf(`{queue_tag,"ids":messages.#(payload==%q)#.id}`, words[0])).Raw
+		return httpAnswer(status, c.deletion, "ids")
+	},
+	"delete-chosen": func(c *trialClient, _ []string) string {
+		return c.http("POST", c.path("/messages/delete"), c.deletion, "messages")
+	},
 	"move-out": func(c *trialClient, _ []string) string {
 		return c.http("POST", c.path("/messages/move"), fmt.Sprintf(`{"to":%q}`, c.side), "@this")
 	},

@@ -89,6 +89,7 @@ var twinRows = []twinRow{
 	{"HTTP browse", nil, busy, "browse", "browse"},
 	{"HTTP purge", nil, busy, "http-purge; count", ""},
 	{"HTTP delete", nil, busy, "http-delete if-unused; http-delete if-empty; http-delete", ""},
+	{"HTTP delete one message", nil, busy + "; choose c", "delete-chosen; count", "browse"},
 	{"HTTP move messages out", nil, busy, "move-out; side 2", ""},
 	{"HTTP move messages in the background", nil, "publish a b", "start-move-out; side 2", "await 0 0"},
 	{"HTTP move messages in", nil, "publish a; side-publish b", "move-in; count", ""},

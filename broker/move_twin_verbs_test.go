@@ -30,6 +30,7 @@ type trial struct {
 	answers    []string
 	otherProtocols
 	delayedIDs map[string]string // by body
+	deletion   string            // the request that deletes the chosen message
 }
 
 // trialClient is an AMQP 0-9-1 client of a trial.
