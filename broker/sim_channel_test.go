@@ -40,6 +40,7 @@ type simDelivery struct {
 	group entry.GroupID   // the group that has sent the delivery
 	term  uint64
 	round uint32
+	came  time.Duration // when it reached the channel's broker
 	body  *simBody
 }
 
@@ -180,7 +181,7 @@ func (ch *simChannel) deliver(deliveries []queue.Delivery, from entry.GroupID, r
 		if round == ch.p.broker.pause.Epoch() { // After a pause, the writer checks the delivery's ownership instead.
 			s.model.given(ch.p, from, &d, term)
 		}
-		ch.unwritten = append(ch.unwritten, simDelivery{d, ch.gateway(d.Queue), from, term, round, &simBody{group: from, ref: d.Ref}})
+		ch.unwritten = append(ch.unwritten, simDelivery{d, ch.gateway(d.Queue), from, term, round, s.now, &simBody{group: from, ref: d.Ref}})
 	}
 	ch.write()
 }
@@ -319,7 +320,7 @@ func (ch *simChannel) get() {
 			return // Closing the channel requeues the message.
 		}
 		_, term := ch.p.broker.gateways.Get(r.Group).Known()
-		d := simDelivery{r.Delivery, via, r.Group, term, r.Epoch, &simBody{group: r.Group, ref: r.Delivery.Ref}}
+		d := simDelivery{r.Delivery, via, r.Group, term, r.Epoch, s.now, &simBody{group: r.Group, ref: r.Delivery.Ref}}
 		d.NoAck = noAck
 		ch.unacked++
 		var write func()

@@ -330,6 +330,8 @@ func (m *simModel) delivered(ch *simChannel, d simDelivery) {
 	}
 	s.tell("%s gets %d/%d %s redelivered %v in term %d", ch, d.Queue, d.Message, message.content, d.Redelivered, term)
 	excused := message.given > 0 && s.troubled+simExcuse >= message.first
+	// A channel holds a message from its arrival at the broker, however late a slow client reads it.
+	excused = excused || (message.given > 0 && ch.disturbed(d.came))
 	for _, h := range message.holds {
 		excused = excused || h.by.disturbed(h.at) || (m.leaderChanged(h, &d) && h.by.p.of.bumpy >= h.at)
 	}

@@ -429,6 +429,7 @@ func (s *simulation) heal() {
 	s.until(6*time.Minute, "all work is done", s.done) // A consumer with a prefetch of 1 handles only 40 messages a second.
 	if s.plan.rehomes > 0 {
 		s.until(time.Minute, "the groups have dropped what moves have left", s.dropRemnants)
+		s.until(time.Minute, "the messages that have become due meanwhile are consumed", s.done)
 	}
 	s.model.final()
 }
