@@ -64,7 +64,7 @@ func (t *tour) manageBindings() {
 	t.sends(l, wire.Released, "", data("unrouted"))
 	t.refuses(wire.Detach, "unauthorized-access", func() { t.senderTo("/exchanges/" + inner) })
 	t.ask(http.MethodDelete, "/exchanges/"+outer, nil, http.StatusNoContent)
-	t.refuses(wire.Detach, "not-found", func() { l.send(data("too late")) })
+	t.sendsTooLate(l, "not-found")
 }
 
 func (t *tour) sendBadRequests() {
@@ -98,6 +98,18 @@ func (t *tour) deleteUnderLinks() {
 	t.accepts(l, data("dropped"))
 	deleted := t.ask(http.MethodDelete, path, nil, http.StatusOK)
 	t.expectRemoved("the number of deleted messages", deleted, 1)
-	t.refuses(wire.Detach, "resource-deleted", func() { l.send(data("too late")) })
+	t.sendsTooLate(l, "resource-deleted")
 	t.expect("the number of messages without an outcome", len(t.awaited), 1)
+}
+
+// sendsTooLate sends on a link whose target is deleted, and expects the link's end. A broker that can't refresh its
+// topology in time doesn't know whether the target has come back. It then nacks the message, and keeps the link.
+func (t *tour) sendsTooLate(l *link, condition string) {
+	t.refuses(wire.Detach, condition, func() {
+		late := l.send(data("too late"))
+		t.await("an answer", func() bool { return t.refused || late.outcome != 0 })
+		if late.wasNacked() {
+			t.interrupted("gets a nack")
+		}
+	})
 }
