@@ -85,10 +85,10 @@ func (e *exceptions) NoteProof(peer string) {
 // shows that the sender is no stranger.
 func (e *exceptions) JudgeRequest(request []byte) backbone.Verdict {
 	var r joinRequest
-	if json.Unmarshal(request, &r) != nil {
+	m := e.member()
+	if m == nil || json.Unmarshal(request, &r) != nil {
 		return backbone.Decline
 	}
-	m := e.member()
 	members := m.Layout.Members()
 	switch {
 	case r.Member == 0 && m.isAddressedBy(r):
