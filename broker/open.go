@@ -102,7 +102,7 @@ func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
 		c.Exceptions = membership.NewExceptions(b.config.dataDirectory(), c, func() *membership.Member { return b.member })
 	}
 	endpoint := membership.NewEndpoint(b.config.dataDirectory(), c)
-	endpoint.AsStandby = b.config.Standby
+	endpoint.AsStandby, endpoint.ClusterName = b.config.Standby, b.config.ClusterName
 	return endpoint
 }
 

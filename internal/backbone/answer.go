@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"sync"
 	"time"
 )
@@ -28,6 +29,14 @@ const (
 // askSubject returns the subject for join requests. Unlike other subjects, it contains no hash of the
 // cluster's founding brokers, because a broker that wants to join does not know the founders yet.
 func askSubject(cluster string) string { return "mirrormq." + cluster + ".ask" }
+
+// askByNameSubject returns the subject on which brokers on external NATS get the requests for their name. A hash
+// stands for the name, which may have dots.
+func askByNameSubject(cluster, name string) string {
+	h := fnv.New64a()
+	h.Write([]byte(name))
+	return fmt.Sprintf("mirrormq.%s.ask-for.%x", cluster, h.Sum64())
+}
 
 // answers tracks the running calls of Config.Answer.
 type answers struct {

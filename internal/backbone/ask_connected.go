@@ -14,6 +14,9 @@ import (
 // Question is a request for the brokers that are connected to this one.
 type Question struct {
 	Request []byte
+	// To is for external NATS only. If it is set, the request goes to all brokers with these names, in any cluster.
+	// Releases up to 0.6.0 don't get such a request.
+	To []string
 	// RepeatAfter is the silence after which the request is sent again. A broker that works on its answer
 	// sends a sign of life twice a second.
 	RepeatAfter time.Duration
@@ -23,7 +26,8 @@ type Question struct {
 
 // AskConnected puts a question to Config.Answer of all brokers that have a route to this one, whether or not
 // they are its peers. So it reaches brokers whose addresses this one doesn't know, if they dial it. This
-// broker may answer too. External NATS passes each request to one broker, which may be of any cluster.
+// broker may answer too. External NATS passes each request to one broker, which may be of any cluster, unless
+// q.To is set.
 //
 // It returns nil after the final answer, and otherwise the cause of ctx's end. It must return before Close.
 func (b *Backbone) AskConnected(ctx context.Context, q Question) error {
@@ -39,15 +43,14 @@ func (b *Backbone) AskConnected(ctx context.Context, q Question) error {
 }
 
 func (b *Backbone) askThroughInbox(ctx context.Context, q Question) error {
-	subject := askSubject(b.config.Cluster)
-	box, err := b.config.carrier().openInbox(b, subject+"."+rand.Text())
+	box, err := b.config.carrier().openInbox(b, askSubject(b.config.Cluster)+"."+rand.Text())
 	if err != nil {
 		return err
 	}
 	defer box.close()
 	for isDue := true; ctx.Err() == nil; {
 		if isDue {
-			if err := box.request(subject, q.Request); err != nil {
+			if err := q.send(box, b.config.Cluster); err != nil {
 				return err
 			}
 		}
@@ -63,6 +66,18 @@ func (b *Backbone) askThroughInbox(ctx context.Context, q Question) error {
 		}
 	}
 	return ctx.Err()
+}
+
+func (q Question) send(box inbox, cluster string) error {
+	if len(q.To) == 0 {
+		return box.request(askSubject(cluster), q.Request)
+	}
+	for _, name := range q.To {
+		if err := box.request(askByNameSubject(cluster, name), q.Request); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // maxReplies bounds the replies that wait in an inbox. Each broker sends two for a request.

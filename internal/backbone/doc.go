@@ -64,7 +64,10 @@
 //	mirrormq.CLUSTER.ask                the request, in the NATS account of the class "beats"
 //	mirrormq.CLUSTER.ask.RANDOM         the answer: kind 1 | …
 //
-// [Backbone.AskConnected] sends such a request to all brokers that have dialed this one.
+// [Backbone.AskConnected] sends such a request to all brokers that have dialed this one. External NATS gives
+// each request to one random broker. So there a request can also name its recipient:
+//
+//	mirrormq.CLUSTER.ask-for.NAME       the request for all brokers whose name has the hash NAME
 //
 // # Subjects
 //

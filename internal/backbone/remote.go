@@ -24,7 +24,7 @@ func (externalCarrier) ask(ctx context.Context, c Config, _ []string, request []
 
 func (externalCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
 	return openNATSInbox(&b.config, b.config.NATS, subject, append(b.config.remoteTLS(),
-		nats.Name("mirrormq "+b.config.Name+" looks for its cluster"), nats.ErrorHandler(b.conns[Beats].failedExternal))...)
+		nats.Name("mirrormq "+b.config.Name+" asks other brokers"), nats.ErrorHandler(b.conns[Beats].failedExternal))...)
 }
 
 // remote is one traffic class's connection to the external NATS servers.
@@ -100,7 +100,12 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 		return err
 	}
 	if c.takesRequests() {
-		if _, err := nc.QueueSubscribe(askSubject(config.Cluster), "brokers", func(m *nats.Msg) { c.b.askedExternal(nc, m) }); err != nil {
+		asked := func(m *nats.Msg) { c.b.askedExternal(nc, m) }
+		if _, err := nc.QueueSubscribe(askSubject(config.Cluster), "brokers", asked); err != nil {
+			return err
+		}
+		// This is no queue, because a namesake in another cluster must not take the request away.
+		if _, err := nc.Subscribe(askByNameSubject(config.Cluster, config.Name), asked); err != nil {
 			return err
 		}
 	}

@@ -36,6 +36,8 @@ type Takeover struct {
 	// From is the id of the former cluster, and Cut is the standby's last cut of it.
 	From uint64 `json:"from"`
 	Cut  Cut    `json:"cut"`
+	// FromName is the former cluster's name. Release 0.6.0 omits it.
+	FromName string `json:"from_name,omitempty"`
 	// Groups is indexed by group. Release 0.6.0 keeps nothing after the cut, and omits it.
 	Groups []TakenGroup `json:"groups,omitempty"`
 	// Earlier is the takeover that has begun the former cluster, if any.

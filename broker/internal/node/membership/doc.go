@@ -18,4 +18,5 @@
 //	lost_queues.go     deleting the in-memory queues of an unreachable broker
 //	removal.go         learning that this broker was removed
 //	takeover.go        learning that a standby was promoted
+//	former_site.go     telling empty brokers at the lost site of that promotion
 package membership

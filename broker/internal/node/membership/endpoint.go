@@ -23,6 +23,8 @@ const MinSecret = 16
 type Endpoint struct {
 	// AsStandby makes this broker join as a standby. It must be set before any method is called.
 	AsStandby bool
+	// ClusterName is the name that this broker's settings give its cluster, or "". It is set together with AsStandby.
+	ClusterName string
 
 	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
@@ -79,6 +81,7 @@ func (m *Member) Connect(ctx context.Context) error {
 		m.Life.Spawn(m.warnOfLoopback)
 		m.Life.Run(m.watchFounders)
 		m.Life.Run(m.watchTakeover)
+		m.Life.Run(m.watchTakeoverByName)
 	}
 	m.Life.Run(m.warnFormerSite)
 	return nil

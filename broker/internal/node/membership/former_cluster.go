@@ -163,7 +163,7 @@ func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 	config.Handler = withoutPeers{}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	config.Answer, config.Detours = stopAtNotice(config.Name, stop), nil // The usual ones need the topology, which is not open yet.
+	config.Answer, config.Detours = l.stopAtNotice(stop), nil // The usual ones need the topology, which is not open yet.
 	listener, err := backbone.Start(ctx, config)
 	if err != nil {
 		return err

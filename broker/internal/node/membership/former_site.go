@@ -19,36 +19,83 @@ import (
 // The machines of a lost site may return with empty disks and their usual flags. They know nothing of the promoted
 // standby, and would found a second cluster for the clients that still have their addresses. So the promoted site keeps
 // telling those addresses of its promotion, until a member has the address again.
+//
+// Through external NATS, the notice goes to the lost broker's name instead. Other clusters may have a broker of that name,
+// so the receiver checks that the notice is meant for it: see Endpoint.isInPlaceOf.
 
-// noticeInterval is the pause between two notices to an address. Empty founders listen for longer than that.
-const noticeInterval = time.Second
+const (
+	// noticeInterval is the pause between two notices to an address. Empty founders listen for longer than that.
+	noticeInterval = time.Second
+	// askByNameTime is how long askByName repeats one request. Each call opens a connection to NATS.
+	askByNameTime = 10 * time.Second
+)
 
-// warnFormerSite sends the notices until ctx ends. It sends none through external NATS, where a broker of any cluster
-// might get them. A cluster has its takeover from its start, so most brokers return at once.
+// warnFormerSite sends the notices until ctx ends. A cluster has its takeover from its start, so most brokers return at once.
 func (m *Member) warnFormerSite(ctx context.Context) {
-	config := m.Endpoint.Config()
-	config.Logger = slog.New(slog.DiscardHandler)
-	if config.NATS != "" || m.Layout.Members().Takeover == nil {
+	if m.Layout.Members().Takeover == nil {
 		return
+	}
+	warn := m.warnAddress
+	if m.Endpoint.Config().NATS != "" {
+		warn = m.warnName
 	}
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	for _, lost := range m.Layout.Members().Brokers {
-		warning.Go(func() {
-			for isVacant(m.Layout.Members(), &lost) && base.Sleep(ctx, noticeInterval) == nil {
-				notice, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Promoted: m.Layout.Members(), Lost: lost.Name}) // It always encodes.
-				brief, cancel := context.WithTimeout(ctx, removalInterval)
-				_, _ = backbone.AskOnce(brief, config, []string{lost.Backbone}, notice) // Usually nobody listens there.
-				cancel()
-			}
-		})
+		warning.Go(func() { warn(ctx, &lost) })
 	}
+}
+
+func (m *Member) warnAddress(ctx context.Context, lost *memberlist.Member) {
+	config := m.Endpoint.Config()
+	config.Logger = slog.New(slog.DiscardHandler)
+	for isVacant(m.Layout.Members(), lost) && base.Sleep(ctx, noticeInterval) == nil {
+		brief, cancel := context.WithTimeout(ctx, removalInterval)
+		_, _ = backbone.AskOnce(brief, config, []string{lost.Backbone}, m.noticeFor(lost)) // Usually nobody listens there.
+		cancel()
+	}
+}
+
+func (m *Member) warnName(ctx context.Context, lost *memberlist.Member) {
+	for isVacant(m.Layout.Members(), lost) && ctx.Err() == nil {
+		m.askByName(ctx, []string{lost.Name}, m.noticeFor(lost), func([]byte) bool { return false })
+	}
+}
+
+func (m *Member) noticeFor(lost *memberlist.Member) []byte {
+	notice, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Promoted: m.Layout.Members(), Lost: lost.Name}) // It always encodes.
+	return notice
+}
+
+// askByName repeats a request to the named brokers on external NATS, for askByNameTime or until isFinal accepts an
+// answer. It reports whether there was such an answer. REQUIRES: the backbone has started.
+func (m *Member) askByName(ctx context.Context, names []string, request []byte, isFinal func(answer []byte) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, askByNameTime)
+	defer cancel()
+	return m.Cluster.Lanes.AskConnected(ctx, backbone.Question{Request: request, To: names, RepeatAfter: noticeInterval, Answered: isFinal}) == nil
 }
 
 // isVacant reports whether a broker was lost, and no later member has had its address.
 func isVacant(members *memberlist.Members, lost *memberlist.Member) bool {
 	return lost.Lost && lost.Backbone != "" && !slices.ContainsFunc(members.Brokers, func(b memberlist.Member) bool {
 		return b.Number > lost.Number && b.Backbone == lost.Backbone
+	})
+}
+
+// isInPlaceOf reports whether this broker stands in the place of the site that a promoted cluster has lost. With the
+// embedded backbone, it does if the two have met. External NATS also connects unrelated clusters, so there this broker
+// must know a lost broker by its name and address, and must not be given another cluster name than that site had.
+// REQUIRES: promoted.Takeover is set.
+func (l *Endpoint) isInPlaceOf(promoted *memberlist.Members) bool {
+	config, formerName := l.Config(), promoted.Takeover.FromName
+	if config.NATS == "" {
+		return true
+	}
+	if l.ClusterName != "" && formerName != "" && l.ClusterName != formerName {
+		return false
+	}
+	return slices.ContainsFunc(promoted.Brokers, func(b memberlist.Member) bool {
+		return b.Lost && b.Backbone != "" && config.Peers[b.Name] == b.Backbone
 	})
 }
 
@@ -61,7 +108,7 @@ func (m *Member) takeNotice(r joinRequest) {
 	case takeover == nil:
 	case takeover.Of(own.Cluster) != nil:
 		m.OnTakeover(r.Promoted)
-	case r.Lost == m.name && !isChosen:
+	case r.Lost == m.name && !isChosen && m.Endpoint.isInPlaceOf(r.Promoted):
 		// The standby had nothing of this cluster, so the cut is empty, and a salvage saves all its messages.
 		successor := *r.Promoted
 		successor.Takeover = &entry.Takeover{Broker: takeover.Broker, At: takeover.At, From: own.Cluster}
@@ -70,10 +117,11 @@ func (m *Member) takeNotice(r joinRequest) {
 }
 
 // stopAtNotice returns a backbone.Config.Answer for an empty broker that has no Member yet.
-func stopAtNotice(name string, stop context.CancelCauseFunc) func(context.Context, []byte) []byte {
+func (l *Endpoint) stopAtNotice(stop context.CancelCauseFunc) func(context.Context, []byte) []byte {
 	return func(_ context.Context, request []byte) []byte {
 		var r joinRequest
-		if json.Unmarshal(request, &r) == nil && r.Promoted != nil && r.Promoted.Takeover != nil && r.Lost == name {
+		isNotice := json.Unmarshal(request, &r) == nil && r.Promoted != nil && r.Promoted.Takeover != nil
+		if isNotice && r.Lost == l.Config().Name && l.isInPlaceOf(r.Promoted) {
 			stop(replacedError{r.Promoted.Takeover.Broker})
 		}
 		return nil

@@ -50,6 +50,7 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		case answer.Removed:
 			m.end(answer.Members)
 			return
+		case answer.Lost && m.Endpoint.isUnrelated(m.Layout.Members(), answer.Members):
 		case answer.Lost: // The cluster was recovered, or its standby was promoted, without this broker.
 			m.endLost(answer.Members)
 			return

@@ -22,14 +22,12 @@ const takeoverInterval = 2 * time.Second
 func (m *Member) watchTakeover(ctx context.Context) {
 	config := m.Endpoint.Config()
 	config.Logger = slog.New(slog.DiscardHandler)
-	for base.Await(ctx, m.Cluster.Peers.NextChange, func() bool { return len(m.absentStandbys()) > 0 }) == nil {
+	for base.Await(ctx, m.Cluster.Peers.NextChange, m.missesStandby) == nil {
 		request, _ := json.Marshal(m.removalQuestion()) // It always encodes.
 		brief, cancel := context.WithTimeout(ctx, removalInterval)
-		reply, err := backbone.AskOnce(brief, config, m.absentStandbys(), request)
+		reply, err := backbone.AskOnce(brief, config, m.addressesOf(m.absentStandbys()), request)
 		cancel()
-		var answer joinAnswer
-		if err == nil && json.Unmarshal(reply, &answer) == nil && answer.Lost {
-			m.endLost(answer.Members)
+		if err == nil && m.endIfLost(reply) {
 			return
 		}
 		if base.Sleep(ctx, takeoverInterval) != nil {
@@ -38,14 +36,51 @@ func (m *Member) watchTakeover(ctx context.Context) {
 	}
 }
 
-// absentStandbys returns the backbone addresses of the other standbys that are not connected and trusted.
-func (m *Member) absentStandbys() (addresses []string) {
-	for _, name := range m.Layout.Standbys() {
-		if name != m.name && !m.Cluster.Peers.Trusted(name) {
-			addresses = append(addresses, m.Cluster.Roster.Address(name))
+// watchTakeoverByName helps watchTakeover on external NATS, which gives that function's question to a random broker.
+// It can't replace watchTakeover, because a standby of release 0.6.0 gets no question by its name.
+func (m *Member) watchTakeoverByName(ctx context.Context) {
+	for m.Endpoint.Config().NATS != "" && ctx.Err() == nil && base.Await(ctx, m.Cluster.Peers.NextChange, m.missesStandby) == nil {
+		request, _ := json.Marshal(m.removalQuestion()) // It always encodes.
+		if names := m.absentStandbys(); len(names) > 0 && m.askByName(ctx, names, request, m.endIfLost) {
+			return
 		}
 	}
+}
+
+func (m *Member) missesStandby() bool { return len(m.absentStandbys()) > 0 }
+
+// absentStandbys returns the names of the other standbys that are not connected and trusted.
+func (m *Member) absentStandbys() (names []string) {
+	for _, name := range m.Layout.Standbys() {
+		if name != m.name && !m.Cluster.Peers.Trusted(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (m *Member) addressesOf(names []string) (addresses []string) {
+	for _, name := range names {
+		addresses = append(addresses, m.Cluster.Roster.Address(name))
+	}
 	return addresses
+}
+
+// endIfLost stops this broker if a reply says that its cluster has gone on without it, and reports whether it did.
+func (m *Member) endIfLost(reply []byte) bool {
+	var answer joinAnswer
+	if json.Unmarshal(reply, &answer) != nil || !answer.Lost || m.Endpoint.isUnrelated(m.Layout.Members(), answer.Members) {
+		return false
+	}
+	m.endLost(answer.Members)
+	return true
+}
+
+// isUnrelated reports whether the answer Lost comes from a promoted site that only shares external NATS with this
+// broker's cluster. That site goes by the raft id, and founders with the same names have the same ids in all clusters.
+func (l *Endpoint) isUnrelated(own, successor *memberlist.Members) bool {
+	isPromoted := successor != nil && successor.Takeover != nil
+	return isPromoted && successor.Takeover.Of(own.Cluster) == nil && own.Takeover == nil && !l.isInPlaceOf(successor)
 }
 
 // endLost stops this broker, because a new cluster has taken the place of this broker's cluster. The argument is

@@ -177,6 +177,7 @@ func (b *testBroker) OwnAlarm() apitypes.Alarm      { return b.alarm }
 func (b *testBroker) NextChange() <-chan struct{}   { return b.changed.Next() }
 func (b *testBroker) NextProgress() <-chan struct{} { return b.progress.Next() }
 func (*testBroker) TellSite(string, []byte)         {}
+func (*testBroker) View(func(*topology.State))      {}
 
 func (b *testBroker) AskSite(ctx context.Context, to string, request []byte) ([]byte, error) {
 	var q question

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // NewRole is the error with which a broker ends to start again in another role.
@@ -75,8 +76,10 @@ func (s *Site) newTakeover(ctx context.Context, r Record) (*entry.Takeover, erro
 		return nil, errOver
 	}
 	former := s.Layout.Members()
+	var name string
+	s.metadata.View(func(t *topology.State) { name = t.ClusterName() })
 	return &entry.Takeover{
-		Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, Cut: *r.Cut,
+		Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, FromName: name, Cut: *r.Cut,
 		Groups: s.describeGroups(ctx, r.Cut, len(former.Groups)), Earlier: former.Takeover,
 	}, nil
 }

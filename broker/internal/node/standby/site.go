@@ -22,6 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -65,6 +66,7 @@ type topologyStore interface {
 	Loop() *raftgroup.Loop
 	Node() *replicate.Node
 	FormatLevel() uint64
+	View(func(*topology.State))
 	AnticipateMembers(*memberlist.Members)
 	ChangeMembers(context.Context, func(*memberlist.Members) (*memberlist.Members, error)) error
 }
