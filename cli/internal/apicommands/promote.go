@@ -20,6 +20,11 @@ import (
 // promotePoll is how often the command asks whether the promoted broker serves clients.
 const promotePoll = 100 * time.Millisecond
 
+// abandonTimeoutHint follows a timeout of --abandon-site. The standby gives up when the request ends, and ends the
+// active site's halt, which otherwise expires. But it may have finished just then, or may not see the request end.
+const abandonTimeoutHint = "if it is still a standby, the active site's groups that have a majority resume confirming within 30s. " +
+	"It may also have been promoted, so check with mirrormq status before you try again with a longer --timeout"
+
 // PromoteCommand returns the command "promote".
 func PromoteCommand() *cli.Command {
 	return &cli.Command{
@@ -84,6 +89,9 @@ func promote(c *cli.Context) error {
 	defer cancel()
 	request.DryRun = false
 	if err := standby.Do(ctx, http.MethodPost, "cluster/promote", request, &t); err != nil {
+		if request.AbandonSite && exit.HasCode(err, exit.Timeout) {
+			return exit.Errorf(exit.Timeout, abandonTimeoutHint, "%s has not reported its promotion within %v", t.Broker, c.Duration("timeout"))
+		}
 		return err
 	}
 	for !servesClients(ctx, standby) {

@@ -68,6 +68,29 @@ func TestAnAbandonedSiteSendsItsRestBeforeItIsDismissed(t *testing.T) {
 	})
 }
 
+func TestAnAbandonmentThatTimesOutEndsTheHalt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newStuckStandby(t, abandonAfter)
+		b.startReplica(0)
+		b.startReplica(1)
+		var halt atomic.Pointer[time.Duration]
+		b.others = func(ctx context.Context, _ string, q question) answer {
+			if q.Halt != nil && ctx.Err() == nil {
+				halt.Store(q.Halt)
+			}
+			return answer{Ends: map[entry.GroupID]entry.Position{0: {Term: 1, Index: 5}}}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), restSilence/2)
+		defer cancel()
+		if _, err := b.Promote(ctx, apitypes.PromoteRequest{AbandonSite: true}); err == nil || b.stored().Promoted != nil || b.isPromoting.Load() {
+			t.Errorf("got the error %v and the record %+v, want a standby that has given up", err, b.stored())
+		}
+		if d := halt.Load(); d == nil || *d != 0 {
+			t.Error("the site is still halted, want a last halt of 0s")
+		}
+	})
+}
+
 func TestABrokerThatRefusesItsHaltIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged strings.Builder
@@ -92,6 +115,19 @@ func TestAHaltOutlastsReadingsButNotItsTime(t *testing.T) {
 		<-time.After(haltTime + time.Second)
 		if r.status().Last == end {
 			t.Errorf("the group is still halted, want it to resume after %v", haltTime)
+		}
+	})
+}
+
+func TestAHaltOfZeroLetsAGroupResumeAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := startLeader(t)
+		end := r.broker.halt(t.Context(), haltTime)[1]
+		r.submit()
+		r.broker.halt(t.Context(), 0)
+		<-time.After(100 * time.Millisecond)
+		if r.status().Last == end {
+			t.Error("the group is still halted, want it to propose what has waited")
 		}
 	})
 }
