@@ -13,26 +13,50 @@ import (
 // Bind adds a binding in the connection's vhost. An empty queue name stands for the channel's last
 // declared queue.
 func (d *Declarer) Bind(ctx context.Context, b topology.Binding, answer func()) error {
-	return d.bind(ctx, true, topology.AppendBind, b, answer)
+	return d.ChangeBindingIf(ctx, nil, b, true, answer)
 }
 
 // Unbind undoes Bind.
 func (d *Declarer) Unbind(ctx context.Context, b topology.Binding, answer func()) error {
-	return d.bind(ctx, false, topology.AppendUnbind, b, answer)
+	return d.ChangeBindingIf(ctx, nil, b, false, answer)
 }
 
 // ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition is an encoded prefix for the op, from
 // topology.AppendIfHolder: the change then applies only while the client still holds its MQTT session. An empty
 // condition always holds.
 func (d *Declarer) ChangeBindingIf(ctx context.Context, condition []byte, b topology.Binding, add bool, answer func()) error {
-	appendOp := func(dst []byte, b *topology.Binding) ([]byte, error) {
-		dst = append(dst, condition...)
-		if add {
-			return topology.AppendBind(dst, b)
-		}
-		return topology.AppendUnbind(dst, b)
+	isNew, replays, err := d.checkBinding(add, &b)
+	if err != nil {
+		return err
 	}
-	return d.bind(ctx, add, appendOp, b, answer)
+	c := d.Client
+	propose, appendOp := c.Broker.Metadata.Change, topology.AppendBind
+	switch {
+	case !add:
+		appendOp = topology.AppendUnbind
+	case replays:
+		propose = c.Broker.addUnlessAlarm
+	case isNew:
+		propose = c.Broker.Metadata.Add // Unlike Change, Add checks that there is room for a new object.
+	case len(condition) == 0: // Only the log can check a condition.
+		propose = c.Broker.changeUnlessBound(&b)
+	}
+	ops, err := appendOp(append(raftgroup.TakeOps(), condition...), &b)
+	if err != nil {
+		return amqp.PreconditionFailed("%v", err)
+	}
+	return d.change(ctx, propose, ops, func(ctx context.Context, r topology.OpResult) error {
+		// If another client has made the same binding first, the code is Exists, and that client does the replay.
+		if replays && r.Code == topology.OK {
+			copied, err := c.Broker.Replay(ctx, &b)
+			c.Broker.Replayed.Add(copied)
+			if err != nil {
+				return err
+			}
+		}
+		answer()
+		return nil
+	})
 }
 
 // BindAll adds bindings in one step, so no client sees only some of them. No exchange's history is replayed to these
@@ -50,41 +74,6 @@ func (d *Declarer) BindAll(ctx context.Context, bindings []topology.Binding, ans
 		}
 	}
 	return d.change(ctx, d.Client.Broker.Metadata.Add, ops, func(context.Context, topology.OpResult) error {
-		answer()
-		return nil
-	})
-}
-
-// bindingOp is the type of topology.AppendBind and topology.AppendUnbind.
-type bindingOp func([]byte, *topology.Binding) ([]byte, error)
-
-// bind adds or removes a binding.
-func (d *Declarer) bind(ctx context.Context, add bool, appendOp bindingOp, b topology.Binding, answer func()) error {
-	isNew, replays, err := d.checkBinding(add, &b)
-	if err != nil {
-		return err
-	}
-	c := d.Client
-	propose := c.Broker.Metadata.Change
-	if isNew {
-		propose = c.Broker.Metadata.Add // Unlike Change, Add checks that there is room for a new object.
-	}
-	if replays {
-		propose = c.Broker.addUnlessAlarm
-	}
-	ops, err := appendOp(raftgroup.TakeOps(), &b)
-	if err != nil {
-		return amqp.PreconditionFailed("%v", err)
-	}
-	return d.change(ctx, propose, ops, func(ctx context.Context, r topology.OpResult) error {
-		// If another client has made the same binding first, the code is Exists, and that client does the replay.
-		if replays && r.Code == topology.OK {
-			copied, err := c.Broker.Replay(ctx, &b)
-			c.Broker.Replayed.Add(copied)
-			if err != nil {
-				return err
-			}
-		}
 		answer()
 		return nil
 	})
@@ -167,4 +156,18 @@ func (b *Broker) addUnlessAlarm(ctx context.Context, ops []byte) ([]topology.OpR
 		return nil, amqp.PreconditionFailed("%s: a new binding can't get the recent history now", alarm).OfKind(amqp.KindAlarm)
 	}
 	return b.Metadata.Add(ctx, ops)
+}
+
+// changeUnlessBound returns the proposer for a binding that this broker has already. Many clients repeat their binds at
+// each connect, or before each publish, and an entry in the topology's log would cost every broker an fsync. So the ops
+// are proposed only if the binding turns out to be gone.
+func (b *Broker) changeUnlessBound(binding *topology.Binding) proposer {
+	return func(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+		exists, err := b.Metadata.ConfirmBinding(ctx, binding)
+		if err == nil && !exists {
+			return b.Metadata.Change(ctx, ops)
+		}
+		raftgroup.GiveOps(ops)
+		return []topology.OpResult{{Code: topology.Exists}}, err
+	}
 }

@@ -23,6 +23,9 @@ type Metadata interface {
 	// Add is like Change, for ops that create an object. It returns an *amqp.Error with code 406 if
 	// there is no room for the object.
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
+	// ConfirmBinding reports whether a binding exists after all committed changes. If so, it returns once all brokers
+	// route by that binding. It writes nothing.
+	ConfirmBinding(context.Context, *topology.Binding) (exists bool, err error)
 	// DeclareQueue creates the queue in a group and registers it. It fills in the fields ID, Group, Broker and Boot
 	// (the id of the broker's process). If a queue of that name exists, DeclareQueue returns that queue and false.
 	// The caller then compares the existing queue with the requested one.

@@ -17,6 +17,7 @@ type inlineChannel struct {
 	fakes.Backend
 	proposed [][]byte
 	failed   error
+	unbound  bool // another broker has removed all bindings, and this one learns that when it asks
 }
 
 func (c *inlineChannel) Run(ctx context.Context, f func(context.Context) error) { c.failed = f(ctx) }
@@ -24,6 +25,14 @@ func (c *inlineChannel) Run(ctx context.Context, f func(context.Context) error) 
 func (c *inlineChannel) Add(_ context.Context, ops []byte) ([]topology.OpResult, error) {
 	c.proposed = append(c.proposed, ops)
 	return []topology.OpResult{{Code: topology.OK}}, nil
+}
+
+func (c *inlineChannel) Change(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+	return c.Add(ctx, ops)
+}
+
+func (c *inlineChannel) ConfirmBinding(context.Context, *topology.Binding) (bool, error) {
+	return !c.unbound, nil
 }
 
 func newDeclarer(t *testing.T, user string) (*Declarer, *inlineChannel) {
@@ -53,6 +62,31 @@ func TestOnlyAPermittedDeclarationIsProposed(t *testing.T) {
 		err := d.DeclareExchange(t.Context(), ExchangeSpec{Name: "x", Type: "direct"}, func() {})
 		if (err == nil) != want || (len(c.proposed) > 0) != want {
 			t.Errorf("%s gets the error %v after %d proposals, want success: %t", user, err, len(c.proposed), want)
+		}
+	}
+}
+
+func TestARepeatedBindIsProposedOnlyIfTheLogMustDecide(t *testing.T) {
+	for name, row := range map[string]struct {
+		condition []byte
+		unbound   bool
+		proposals int
+	}{
+		"the binding exists":       {},
+		"the binding is gone":      {unbound: true, proposals: 1},
+		"the bind has a condition": {condition: topology.AppendIfHolder(nil, "/", "device", 1), proposals: 1},
+	} {
+		d, c := newDeclarer(t, "guest")
+		b := topology.Binding{Vhost: "/", Source: "amq.direct", Destination: "q"}
+		ops, err := topology.AppendBind(nil, &b)
+		testsupport.Must(t, err)
+		_, err = fakes.Topology{State: c.Topology}.Change(t.Context(), ops)
+		testsupport.Must(t, err)
+		c.unbound = row.unbound
+		answered := false
+		testsupport.Must(t, d.ChangeBindingIf(t.Context(), row.condition, b, true, func() { answered = true }))
+		if !answered || len(c.proposed) != row.proposals {
+			t.Errorf("%s: the bind is answered: %t, after %d proposals; want true and %d", name, answered, len(c.proposed), row.proposals)
 		}
 	}
 }

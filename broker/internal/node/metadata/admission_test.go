@@ -27,6 +27,7 @@ type lonelyStore struct {
 	t           *testing.T
 	commits     uint64 // how many submissions the leader commits
 	submissions uint64
+	readIndex   uint64 // the leader's answer to a refresh
 }
 
 func newLonelyStore(t *testing.T) *lonelyStore {
@@ -64,6 +65,7 @@ func (s *lonelyStore) apply(ops []byte) (index uint64) {
 	payload := topology.AppendSubmission(topology.AppendBatch(nil, 1), 2, index, ops)
 	testsupport.Must(s.t, mu.state.Apply(index, payload, new(topology.Effects)))
 	s.replica.outdateRoutes()
+	s.replica.applied.Notify()
 	return index
 }
 
@@ -75,6 +77,11 @@ func (s *lonelyStore) answer(m *gateway.Message) {
 func (*lonelyStore) HasRoom(string, int) bool { return true }
 
 func (s *lonelyStore) SendTo(_ string, _ byte, m *gateway.Message) bool {
+	if m.Kind == gateway.MsgReadIndex {
+		reply := gateway.NewReadIndexReply(s.readIndex)
+		reply.Call = m.Call
+		go s.answer(reply)
+	}
 	if m.Kind == gateway.MsgSubmit && s.submissions < s.commits {
 		s.submissions++
 		go s.answer(gateway.NewResults(gateway.Result{Seq: s.submissions, Index: s.apply(m.SubmittedOps())}))
