@@ -81,6 +81,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)
 	}
 	l.SetConsensus(raftgroup.Raft{Node: node})
+	b.gateways.Get(g).Witness.SetReplica(c.ID, c.Log)
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
 		AllPresent: func() bool { return b.cluster.Peers.ReachesAllOf(g) },

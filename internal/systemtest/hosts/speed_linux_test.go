@@ -117,7 +117,7 @@ func measureTypical(t *testing.T, cluster *launch.Cluster, saved savedFigures) [
 	}
 }
 
-// measureSteps needs no API to find the queue's leader: it answers a redeclaration soonest.
+// measureSteps needs no API to find the queue's leader: it passes a message to a consumer soonest.
 func measureSteps(t *testing.T, cluster *launch.Cluster, roundTrip time.Duration, saved savedFigures) (figures []figure) {
 	var brokers []map[string]float64 // the round trips of each step
 	for _, url := range cluster.URLs() {
@@ -133,7 +133,7 @@ func measureSteps(t *testing.T, cluster *launch.Cluster, roundTrip time.Duration
 		brokers = append(brokers, took)
 		testsupport.Must(t, connection.Close())
 	}
-	const telling = "redeclare a quorum queue"
+	const telling = "from a publish to its consumer"
 	slices.SortFunc(brokers, func(a, b map[string]float64) int { return cmp.Compare(a[telling], b[telling]) })
 	for _, step := range trips.Steps {
 		leader, elsewhere := brokers[0][step.Name], max(brokers[1][step.Name], brokers[2][step.Name])

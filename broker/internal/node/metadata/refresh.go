@@ -17,8 +17,8 @@ import (
 // time that it has missed something, because its clock may have stood still during a pause. It has to ask.
 //
 // A refresh asks the topology's leader for its applied index, and waits until that index is applied here. It costs a
-// round trip to the leader, one from there to a majority, and no write. Most publishes need only a proof, which is
-// cheaper: see package freshness.
+// round trip to the leader, one from there to a majority, and no write. One of three voters saves the second trip: see
+// gateway.Witness. Most publishes need only a proof, which is cheaper: see package freshness.
 //
 // One refresh runs at a time. All callers that ask meanwhile share the next one.
 type refreshes struct {
@@ -102,11 +102,17 @@ func (r *refreshes) take() chan struct{} {
 // that this broker still leads. It is a gateway.Handler, and runs on the topology's loop.
 type readIndexes struct {
 	gateway.NoHandler
-	local *lockedState
+	local *replica
 }
 
 func (h readIndexes) Serve(s *gateway.Session, m *gateway.Message) {
-	if m.Kind == gateway.MsgReadIndex {
-		s.AfterReadIndex(func() { s.Reply(m, gateway.NewReadIndexReply(h.local.state.Applied())) })
+	if m.Kind != gateway.MsgReadIndex {
+		return
+	}
+	answer := func() { s.Reply(m, gateway.NewReadIndexReply(h.local.mu.state.Applied())) }
+	if h.local.node != nil && m.IsWitnessed(h.local.node) {
+		h.local.loop.After(s.IfServed(answer)) // A mirror may have applied a proposed entry already.
+	} else {
+		s.AfterReadIndex(answer)
 	}
 }

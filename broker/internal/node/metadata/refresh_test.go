@@ -53,7 +53,7 @@ func TestALeaderAnswersARefreshOnlyAfterItsMirrorsHaveConfirmedIt(t *testing.T) 
 		loop := raftgroup.New(raftgroup.Config{Logger: slog.New(slog.DiscardHandler), OnFailure: func(err error) { t.Error(err) }})
 		loop.SetConsensus(log)
 		server := gateway.NewServer(loop, entry.Topology, func() []string { return []string{"b1"} })
-		server.Handle(readIndexes{local: &lockedState{state: topology.New()}})
+		server.Handle(readIndexes{local: &replica{mu: lockedState{state: topology.New()}}})
 		servers := &base.Table[entry.GroupID, *gateway.Server]{}
 		servers.Put(entry.Topology, server)
 		client := gateway.NewClient(gateway.Config{Group: entry.Topology, Session: 1, Voters: 3, Self: "b1", Local: servers})

@@ -116,7 +116,7 @@ func (r *replica) open(c Config, state *topology.State) {
 	r.linksChanged = make(chan struct{}, 1)
 	r.loop = raftgroup.New(c.LoopConfig)
 	r.server = gateway.NewServer(r.loop, entry.Topology, c.Cluster.Peers.Living)
-	r.server.Handle(readIndexes{local: &r.mu})
+	r.server.Handle(readIndexes{local: r})
 	r.quorums.open(state)
 	r.mu.state, r.members = state, state.Members()
 	r.formatLevel.Store(state.FormatLevel())

@@ -69,6 +69,8 @@ type Client struct {
 	Requests Requests
 	// Here is like Requests, but asks the Client's own group even about a queue that is held or has left it.
 	Here Requests
+	// Witness lets a leader answer this broker's questions without asking its mirrors.
+	Witness Witness
 
 	// gone is set by MarkGone, when an in-memory group is lost with its only broker. It can be true only in the
 	// state "disconnected".

@@ -51,6 +51,7 @@ func (c *Client) callLocked(w *call) {
 	if w.withdrawn.Load() {
 		return
 	}
+	c.Witness.sign(&w.message, c.Group, c.IsLocal())
 	c.mu.calls.add(w)
 	sent := w.message // A leader on this broker may keep the message, and a move renumbers the call.
 	c.toLeader(&sent)

@@ -36,6 +36,7 @@
 //	acks are held back to be sent together          client_acks.go: Client.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a queue is counted, purged or deleted           requests.go: Requests.Count, Purge, Delete
+//	a question spares the leader a ReadIndex round  witness.go: Witness.sign
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
 //	a consumer that pulls gives its credit back     client_credit.go: Client.Reclaim
 //	a stream's consumers take turns                 turn.go: Client.TakeTurns

@@ -22,7 +22,7 @@ type gets struct {
 
 // get takes one message for a channel (basic.get).
 func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
-	r := &getRequest{gets: gs, from: from, queue: m.Queue, channel: m.Channel, noAck: m.NoAck(), reply: reply}
+	r := &getRequest{gets: gs, from: from, message: m, queue: m.Queue, channel: m.Channel, noAck: m.NoAck(), reply: reply}
 	r.try()
 }
 
@@ -30,6 +30,7 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 type getRequest struct {
 	*gets
 	from    *gateway.Session
+	message *gateway.Message
 	queue   entry.QueueID
 	channel queue.ChannelID
 	noAck   bool
@@ -72,7 +73,7 @@ func (r *getRequest) try() {
 		r.relocations.afterArrival(q, r.try)
 	case !r.isConfirmed:
 		// The queue looks empty, but an earlier publish may not be applied yet, or another broker may lead by now.
-		r.questions.afterRead(r.from, q, r.tryConfirmed)
+		r.questions.afterRead(r.from, r.message, r.tryConfirmed)
 	default:
 		r.recorder.TrafficOf(q).GotNothing++
 		r.reply(gateway.NewReply(gateway.ErrNoMessage))

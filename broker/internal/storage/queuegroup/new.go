@@ -113,7 +113,7 @@ func (g *Group) addRequestParts(c *Config) {
 	g.questions = &questions{
 		replica: g.Replica, consumers: g.consumers, ttl: g.ttl, absence: g.absence, requeues: g.requeues,
 		relocations: g.relocations, deliveries: g.deliveries, deletions: g.Deletions, forecaster: g.forecaster,
-		counts: g.Counts, server: c.Server,
+		counts: g.Counts, server: c.Server, node: c.Node,
 	}
 	g.gets = &gets{
 		replica: g.Replica, recorder: g.recorder, ttl: g.ttl, requeues: g.requeues, relocations: g.relocations,

@@ -6,15 +6,16 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // questions owns the answers to clients' questions about a queue. A deposed leader or a pending publish would make
 // an answer stale, so this part decides what each answer must wait for.
 //
 // A strict answer waits twice: for a ReadIndex round, in which a majority confirms the leader, and for the commit of
-// earlier publishes. There are two shortcuts. The read lease replaces the round. The forecast (forecast.go) counts
-// the pending publishes instead of waiting for them. A request's gateway.Reading says which shortcuts its sender
-// accepts.
+// earlier publishes. There are three shortcuts. A witness (gateway.Witness) or the read lease replaces the round. The
+// forecast (forecast.go) counts the pending publishes instead of waiting for them. A request's gateway.Reading says
+// which shortcuts its sender accepts.
 type questions struct {
 	replica     *replica.Replica
 	consumers   *consumers
@@ -27,6 +28,7 @@ type questions struct {
 	forecaster  *forecaster
 	counts      *Counts
 	server      *gateway.Server
+	node        *replicate.Node // nil for an in-memory group
 }
 
 // serveCount replies with the counts of queues. A monitoring request gets them at once. Any other request, such as a
@@ -36,12 +38,13 @@ type questions struct {
 // A shortcut is taken only if both the request's Reading and the queue allow it:
 //
 //	Reading     leadership is confirmed by              pending publishes
-//	Forecast    the read lease, or else a majority      are counted if their effect is certain, or else awaited
-//	Leased      the read lease, or else a majority      are awaited
-//	OfClients   a majority, after the recovery          are awaited
-//	Strict      a majority                              are awaited
+//	Forecast    a witness, the read lease, or a round   are counted if their effect is certain, or else awaited
+//	Leased      a witness, the read lease, or a round   are awaited
+//	OfClients   a round, after the recovery             are awaited
+//	Strict      a round                                 are awaited
 //
-// A queue may allow the forecast without the lease. A request whose shortcut the queue forbids is served as Strict.
+// A queue may allow the forecast and the witness without the lease. A request whose shortcuts the queue forbids is served
+// as Strict.
 func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
 	if m.IsCountNow() {
 		reply(gateway.NewCountReply(m, qs.counts.Count, nil))
@@ -54,14 +57,19 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 	case m.Reading() == gateway.Forecast && allowed.forecast:
 		qs.forecaster.renew()
 		forecast := from.IfServed(r.answerByForecast)
-		if allowed.lease && qs.replica.Loop.HoldsReadLease() {
+		switch {
+		case qs.isWitnessed(m, allowed):
+			forecast()
+		case allowed.lease && qs.replica.Loop.HoldsReadLease():
 			forecast()
 			// Renew the lease if it is about to end, so that the next redeclaration need not wait for a round.
 			qs.replica.Loop.RenewReadLease()
-		} else {
-			// Without the lease, wait for a ReadIndex round, but not for the pending publishes.
+		default:
+			// Wait for a ReadIndex round, but not for the pending publishes.
 			qs.replica.Loop.OnceLeading(forecast)
 		}
+	case m.Reading() == gateway.Leased && qs.isWitnessed(m, allowed):
+		qs.replica.Loop.After(from.IfServed(r.answerAfterCommits))
 	case m.Reading() == gateway.Leased && allowed.lease:
 		qs.replica.Loop.AfterLeasedRead(from.IfServed(r.answerAfterCommits))
 	case m.Reading() == gateway.OfClients:
@@ -130,28 +138,38 @@ func (qs *questions) countWithinLimits(q entry.QueueID) gateway.QueueCounts {
 	return qs.counts.Count(q)
 }
 
-// afterRead is like Session.AfterReadIndex, but relies on the read lease if the queue allows that.
-func (qs *questions) afterRead(from *gateway.Session, q entry.QueueID, f func()) {
-	if qs.shortcutsFor(q).lease {
+// afterRead is like Session.AfterReadIndex, but relies on the question's witness or on the read lease if the queue
+// allows that.
+func (qs *questions) afterRead(from *gateway.Session, m *gateway.Message, f func()) {
+	switch allowed := qs.shortcutsFor(m.Queue); {
+	case qs.isWitnessed(m, allowed):
+		qs.replica.Loop.After(from.IfServed(f))
+	case allowed.lease:
 		qs.replica.Loop.AfterLeasedRead(from.IfServed(f))
-	} else {
+	default:
 		from.AfterReadIndex(f)
 	}
+}
+
+// isWitnessed reports whether a question's witness replaces the ReadIndex round.
+func (qs *questions) isWitnessed(m *gateway.Message, allowed shortcuts) bool {
+	return allowed.witness && qs.node != nil && m.IsWitnessed(qs.node)
 }
 
 // shortcuts says which waits a question about a queue may skip.
 type shortcuts struct {
 	forecast bool // the commit of earlier publishes, for a redeclaration
-	lease    bool // the ReadIndex round, for counts and get-empty
+	witness  bool // the ReadIndex round, for counts and get-empty that another voter's broker asks for
+	lease    bool // the ReadIndex round, for all counts and get-empty
 }
 
 // shortcutsFor returns the shortcuts that a queue allows. The first matching row applies:
 //
-//	the queue                                      forecast   lease
-//	is a stream, is auto-delete, or is in memory   no         no
-//	is being relocated or deleted                  no         no
-//	is a quorum queue, or has x-expires            yes        no
-//	is any other classic queue                     yes        yes
+//	the queue                                      forecast   witness   lease
+//	is a stream, is auto-delete, or is in memory   no         no        no
+//	is being relocated or deleted                  no         no        no
+//	is a quorum queue, or has x-expires            yes        yes       no
+//	is any other classic queue                     yes        yes       yes
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
 	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
@@ -165,6 +183,8 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 		}
 		isOnDisk := q.Group < entry.Volatile
 		allowed.forecast = isOnDisk && staysIn(q, qs.replica.ID)
+		// A witness suits x-expires too: a later leader starts its timer after the question was asked.
+		allowed.witness = allowed.forecast
 		// The read lease can fail, as in a paused virtual machine, and a deposed leader then answers. A quorum queue
 		// doesn't accept that risk. Nor does a queue with x-expires, whose timer each question restarts: the real
 		// leader's timer would run on, and could delete a queue in use.
