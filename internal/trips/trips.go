@@ -39,6 +39,8 @@ var Steps = []Step{
 	{Name: "from a publish to its consumer", prepare: (*client).consume, do: (*client).passMessage},
 	{Name: "confirm to an own exclusive queue", prepare: (*client).declareOwn, do: func(c *client) error { return c.publish("", c.own, 1) }},
 	{Name: "redeclare a quorum queue", do: (*client).declare},
+	{Name: "declare a quorum queue passively", do: (*client).find},
+	{Name: "get from an empty quorum queue", do: (*client).getNothing},
 	{Name: "redeclare a binding", do: (*client).bind},
 	{Name: "declare an exclusive queue", do: (*client).declareOwn},
 	{Name: "by name, in bulk", Messages: bulkWindows * Window, do: func(c *client) error { return c.publish("", Queue, bulkWindows*Window) }},
@@ -85,6 +87,19 @@ type client struct {
 
 func (c *client) declare() error {
 	_, err := c.channel.QueueDeclare(Queue, true, false, false, false, amqp091.Table{"x-queue-type": "quorum"})
+	return err
+}
+
+func (c *client) find() error {
+	_, err := c.channel.QueueDeclarePassive(Queue, true, false, false, false, nil)
+	return err
+}
+
+func (c *client) getNothing() error {
+	_, found, err := c.channel.Get(Queue, false)
+	if found {
+		return errors.New("the purged queue has a message")
+	}
 	return err
 }
 

@@ -18,9 +18,11 @@ var mostTrips = map[string][2]float64{
 	"confirm of an idempotent producer": {1, 1},
 	"from a publish to its consumer":    {1, 2},
 	"confirm to an own exclusive queue": {0, 0},
-	"redeclare a quorum queue":          {1, 2},
-	"redeclare a binding":               {2.5, 2.5},
-	"declare an exclusive queue":        {2.5, 2.5},
+	"redeclare a quorum queue":          {1, 1},
+	"declare a quorum queue passively":  {1, 1},
+	"get from an empty quorum queue":    {1, 1},
+	"redeclare a binding":               {1, 1},
+	"declare an exclusive queue":        {1, 2}, // at the topology's leader, and elsewhere
 	"by name, in bulk":                  {1, 1}, // for each trips.Window
 	"through an exchange, in bulk":      {1, 1},
 }
@@ -54,17 +56,24 @@ func (r *run) countTrips(at *host) (failures error) {
 	if err := errors.Join(trips.Prepare(connection), r.APIAt(at.Broker, http.MethodGet, "queues/%2F/"+trips.Queue, nil, &queue)); err != nil {
 		return err
 	}
+	status, err := r.status(at)
+	if err != nil {
+		return err
+	}
 	for _, step := range trips.Steps {
 		took, err := step.Time(connection, 9)
 		if err != nil {
 			return err
 		}
-		most := mostTrips[step.Name][1]
-		if queue.Leader == at.Name {
+		most, leader := mostTrips[step.Name][1], queue.Leader
+		if step.Name == "declare an exclusive queue" {
+			leader = status.Groups[0].Leader
+		}
+		if leader == at.Name {
 			most = mostTrips[step.Name][0]
 		}
 		if got := float64(took) / float64(r.plan.distance) / float64(max(step.Messages/trips.Window, 1)); got > most+ownDelays {
-			failures = errors.Join(failures, fmt.Errorf("%s, at %s with the leader %s: %.2f round trips, want %v", step.Name, at.Name, queue.Leader, got, most))
+			failures = errors.Join(failures, fmt.Errorf("%s, at %s with the leader %s: %.2f round trips, want %v", step.Name, at.Name, leader, got, most))
 		}
 	}
 	return failures

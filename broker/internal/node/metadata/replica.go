@@ -127,7 +127,18 @@ func (r *replica) open(c Config, state *topology.State) {
 // AppendBatch implements raftgroup.StateMachine, and so do the methods below.
 func (r *replica) AppendBatch(dst []byte, now int64) []byte { return topology.AppendBatch(dst, now) }
 
-func (r *replica) Proposed() {}
+// Proposed lets distant mirrors commit the entry by themselves: see replicate.Node.ShareSyncs. A change waits until all
+// brokers have applied it, and they would otherwise learn of the commit one round trip later.
+func (r *replica) Proposed() {
+	if r.node == nil || !r.loop.HasDistantMirrors() {
+		return
+	}
+	for _, id := range r.node.Members().Voters {
+		if id != r.layout.ID() {
+			r.node.ShareSyncs(id)
+		}
+	}
+}
 
 func (r *replica) AppendSubmission(dst []byte, s entry.SessionID, seq uint64, ops []byte) []byte {
 	return topology.AppendSubmission(dst, s, seq, ops)
