@@ -167,6 +167,7 @@ func (n *Node) setRole(role Role, leader uint64) {
 	n.sharing = nil
 	clear(n.snapshots)
 	clear(n.delayedAppends)
+	clear(n.heartbeatMatch)
 	n.lazyMirrors = n.lazyMirrors[:0]
 	n.released = n.released[:0]
 	n.storage.feeds, n.readStates = nil, nil
@@ -303,11 +304,13 @@ func (n *Node) deliver(messages []*raftpb.Message) {
 	}
 }
 
-// send gives the messages in the outbox to the Transport. It leaves out duplicate responses, and
-// holds back appends that can be delayed.
+// send gives the messages in the outbox to the Transport. It leaves out duplicate responses and needless
+// heartbeats, and holds back appends that can be delayed.
 func (n *Node) send() {
 	// If a snapshot was installed while no leader was known, raft's answer to the snapshot has no recipient.
-	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool { return m.GetTo() == raft.None || n.isDuplicateAck(m) })
+	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool {
+		return m.GetTo() == raft.None || n.isDuplicateAck(m) || n.isNeedlessHeartbeat(m)
+	})
 	n.delayAppends()
 	// Each tick sets releaseDue, which ends all delays. n.released collects the appends whose delay has ended.
 	if n.releaseDue {

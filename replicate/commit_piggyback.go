@@ -1,7 +1,7 @@
 package replicate
 
 import (
-	"maps"
+	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -34,12 +34,14 @@ type appendsByMirror map[uint64]*raftpb.Message
 
 // take moves the appends that match the predicate to dst, in the order of the mirrors' ids.
 func (a appendsByMirror) take(dst []*raftpb.Message, which func(*raftpb.Message) bool) []*raftpb.Message {
-	for _, id := range slices.Sorted(maps.Keys(a)) {
-		if m := a[id]; which(m) {
+	before := len(dst)
+	for id, m := range a {
+		if which(m) {
 			dst = append(dst, m)
 			delete(a, id)
 		}
 	}
+	slices.SortFunc(dst[before:], func(a, b *raftpb.Message) int { return cmp.Compare(a.GetTo(), b.GetTo()) })
 	return dst
 }
 

@@ -44,12 +44,13 @@
 //
 // codec.go defines their encoding. Coalesce combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
-// calls ReportUnreachable. Any other loss is revealed by the next heartbeat. Three techniques
+// calls ReportUnreachable. Any other loss is revealed by the next heartbeat. Four techniques
 // save messages when publishes come one at a time:
 //
 //	commit_piggyback.go   a new commit index travels with the next entries
 //	lazy_append.go        mirrors that the quorum does not need get several small entries at once
 //	dedup_acks.go         an answer that repeats the previous answer is not sent
+//	busy_heartbeats.go    a mirror that acknowledges entries gets no heartbeats
 //
 // Across a network, a mirror can commit an entry one round trip sooner: see shared_sync.go. A standby at another
 // site gets its entries in larger pieces (distant.go), and applies them later (commit_limit.go).

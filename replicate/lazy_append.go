@@ -15,9 +15,9 @@ import (
 // while its append to a lazy mirror is delayed.
 //
 // A delayed append is sent when the first of these happens:
-//  1. The node's owner calls SendDelayed, at most 5 ms after AppendsDelayed became true.
-//  2. The owner calls SendCommits for that mirror.
-//  3. The next tick occurs.
+//  1. The next tick occurs. So a lazy mirror syncs about 20 times a second, and is at most 50 ms behind.
+//  2. The node's owner calls SendDelayed, because the other mirrors are late with a commit.
+//  3. The owner calls SendCommits for that mirror.
 //  4. The delayed entries exceed lazyBytes.
 //  5. The owner calls ExpectQuorum for a proposal that needs more replicas than a majority.
 
@@ -101,31 +101,30 @@ func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
 	}
 }
 
-// AppendsDelayed reports whether entries are delayed for lazy mirrors.
-func (n *Node) AppendsDelayed() bool {
+// AppendsDelayed reports whether entries that are not committed yet are delayed for lazy mirrors. Committed ones can
+// wait for the next tick.
+func (n *Node) AppendsDelayed() bool { return n.uncommittedDelayed() > 0 }
+
+// uncommittedDelayed returns the largest number of uncommitted entries that are delayed for one mirror.
+func (n *Node) uncommittedDelayed() (most uint64) {
 	for _, m := range n.delayedAppends {
-		if len(m.GetEntries()) > 0 {
-			return true
+		// m's index precedes its first entry.
+		if last := m.GetIndex() + uint64(len(m.GetEntries())); last > n.hardState.Commit {
+			most = max(most, last-max(m.GetIndex(), n.hardState.Commit))
 		}
 	}
-	return false
+	return most
 }
 
-// SendDelayed sends the entries that are delayed for lazy mirrors. The owner calls it some
-// milliseconds after AppendsDelayed became true. If several entries are delayed and the other
-// mirrors have not committed them by now, commits may need the lazy mirrors after all.
-// In that case no mirror is lazy for the next suspendSlowTicks.
+// SendDelayed sends the entries that are delayed for lazy mirrors. The owner calls it if AppendsDelayed has been true
+// for some milliseconds, and nothing was committed in that time. If several entries wait for their commit, commits
+// may need the lazy mirrors after all. In that case no mirror is lazy for the next suspendSlowTicks.
 func (n *Node) SendDelayed() {
 	if n.err != nil {
 		return
 	}
-	for _, m := range n.delayedAppends {
-		// m's index precedes its first entry, so the second test means that none of its entries is committed. A
-		// single entry proves no slowness, because it may have been proposed just now.
-		if len(m.GetEntries()) > 1 && m.GetIndex() >= n.hardState.Commit {
-			n.suspendLazyAppends(suspendSlowTicks)
-			break
-		}
+	if n.uncommittedDelayed() > 1 {
+		n.suspendLazyAppends(suspendSlowTicks)
 	}
 	n.release(func(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 })
 }

@@ -97,6 +97,31 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 	}
 }
 
+func TestALazyMirrorGetsCommittedEntriesTogetherAtTheNextTick(t *testing.T) {
+	s, leader := lazyGroup(t)
+	lazy := s.members[2].node
+	before := lazy.Status().Last
+	for range 5 {
+		s.put("event")
+		s.advance(leader)
+		if !leader.node.AppendsDelayed() {
+			t.Fatal("an uncommitted entry is delayed, but the owner isn't asked to watch its commit")
+		}
+		s.exchange(nil)
+		if leader.node.AppendsDelayed() || lazy.Status().Last != before {
+			t.Fatal("a committed entry doesn't wait for the tick")
+		}
+	}
+	if got := leader.node.ConfirmedIndex(QuorumAll); got != before.Index {
+		t.Errorf("BROKEN PROMISE: the quorum 'all' is reached up to %d, want %d", got, before.Index)
+	}
+	leader.node.Tick()
+	s.exchange(nil)
+	if got, want := lazy.Status().Last, leader.node.Status().Last; got != want {
+		t.Errorf("the lazy mirror has the log up to %v after the tick, want %v", got, want)
+	}
+}
+
 func TestATransferDoesNotWaitForADelayedAppend(t *testing.T) {
 	s, leader := lazyGroup(t)
 	s.put("held")

@@ -66,6 +66,8 @@ type Node struct {
 	writes  writeQueue
 	outbox  []*raftpb.Message
 	lastAck ack // the last response to an append that was sent: see dedup_acks.go
+	// heartbeatMatch holds the index that each mirror had acknowledged at the last tick: see busy_heartbeats.go.
+	heartbeatMatch map[uint64]uint64
 	// delayedAppends holds the delayed append of each mirror. released holds the appends that
 	// are no longer delayed and go out with the next send. See commit_piggyback.go and lazy_append.go.
 	delayedAppends appendsByMirror
@@ -157,6 +159,7 @@ func New(config Config) (node *Node, err error) {
 		snapshots:      make(map[uint64]uint64),
 		delayedAppends: make(appendsByMirror),
 		commitSentAt:   make(map[uint64]uint64),
+		heartbeatMatch: make(map[uint64]uint64),
 	}
 	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
 	// New doesn't search the log for its last landmark, so the last entry counts as one. An index that is too high

@@ -61,7 +61,9 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 			}
 		}
 	}
-	clear(t.envelopes)
+	for i := range t.envelopes {
+		t.envelopes[i].Message = nil // The next call reuses the list of recipients.
+	}
 }
 
 // ReceiveRaft hands a raft message to its group. Unless it returns an error, it calls received.Consume once the

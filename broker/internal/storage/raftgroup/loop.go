@@ -270,6 +270,7 @@ func (l *Loop) Round() bool {
 
 func (l *Loop) apply(term, index uint64, payload []byte) error {
 	l.busy()
+	l.delayEnd = time.Time{}
 	if err := l.machine.Apply(term, index, payload); err != nil {
 		return fmt.Errorf("%s: entry %d: %w", l.config.Name, index, err)
 	}
