@@ -159,7 +159,7 @@ func drawPlan(seed uint64) simPlan {
 	if r.IntN(4) == 0 {
 		p.ttl = time.Duration(50+r.IntN(800)) * time.Millisecond
 	}
-	p.linger = []time.Duration{0, raftgroup.AckLinger, 4 * raftgroup.AckLinger}[r.IntN(3)]
+	p.linger = []time.Duration{0, raftgroup.AckLinger / 5, raftgroup.AckLinger}[r.IntN(3)]
 	if *simLinger >= 0 {
 		p.linger = *simLinger
 	}

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
@@ -27,6 +28,8 @@ type groupBuffer struct {
 	// stored.go. Guarded by the outbox's lock.
 	provisional bool
 	pace        redeclarePace // recognizes a client that redeclares before each publish; safe from any goroutine
+	// lingering is the latest submission, as long as it is in flight and holds only acks. Safe from any goroutine.
+	lingering atomic.Pointer[submission]
 
 	bufferedOps
 	settled []*channelQueue // queues whose settlements are not in ops yet
@@ -183,4 +186,12 @@ func (b *groupBuffer) submitOps(settled settledOps) {
 	}
 	b.bufferedOps = bufferedOps{quorum: replicate.QuorumMajority}
 	b.submitAsReader(s)
+}
+
+// hurry stops the acks in flight from waiting for other ops. It sends an empty submission, which never waits, and
+// so takes the earlier ones along. Safe from any goroutine.
+func (b *groupBuffer) hurry() {
+	if acks := b.lingering.Swap(nil); acks != nil {
+		b.group.Submit(&gateway.Submission{Ops: raftgroup.TakeOps(), Early: acks.Early})
+	}
 }

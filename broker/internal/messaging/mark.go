@@ -16,6 +16,7 @@ type Mark struct {
 // have numbers.
 func (c *Connection) Mark() *Mark {
 	c.submitter.flushAndCount()
+	c.submitter.hurry()
 	return c.inFlight.addMark(c.submitter.submitted)
 }
 

@@ -40,7 +40,13 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	// connection, both calls below reserve the bytes at once, even if the windows are full.
 	flight := b.submitter.inFlight
 	if !flight.tryReserve(&b.window, s.size, counted) {
+		b.submitter.hurry() // The window may be full of acks.
 		b.submitter.cpu.stalls.wait(slot, func() { flight.windows.ReserveFor(&b.window, s.size) })
+	}
+	if s.MayLinger {
+		b.lingering.Store(s)
+	} else {
+		b.lingering.Store(nil)
 	}
 	b.group.Submit(&s.Submission)
 }
@@ -81,6 +87,7 @@ func withoutQueues(ranges []confirmRange) (results []queue.OpResult) {
 // complete takes a submission's outcome, on the group's goroutine. Usually it can answer at once.
 func (s *submission) complete(o raftgroup.Outcome) {
 	s.buffer.pace.end(s, o.Early)
+	s.buffer.lingering.CompareAndSwap(s, nil)
 	if o.Err != nil || !s.needsOtherBrokers(&o) {
 		s.answer(o)
 		return

@@ -108,6 +108,25 @@ func (s *submitter) flushAndCount() {
 	s.counters.count(s.tally)
 }
 
+// hurry must precede a wait for the submissions in flight, because acks may linger. Safe from any goroutine.
+func (s *submitter) hurry() {
+	s.buffers.Lock()
+	var lingering []*groupBuffer
+	for _, b := range s.buffers.byID {
+		if b.lingering.Load() != nil {
+			lingering = append(lingering, b)
+		}
+	}
+	s.buffers.Unlock()
+	slices.SortFunc(lingering, byGroup)
+	for _, b := range lingering {
+		b.hurry()
+	}
+}
+
+// byGroup orders buffers, so that a simulation doesn't depend on the order of a map.
+func byGroup(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) }
+
 // hasWork reports whether flushAndCount has something to do.
 func (s *submitter) hasWork() bool { return len(s.dirty) > 0 || !s.tally.isEmpty() }
 
@@ -136,6 +155,7 @@ func (s *submitter) Await(w routing.Wait) { s.WaitFor(w.Run) }
 // returns false if the connection closes first.
 func (s *submitter) awaitConfirms() (done bool) {
 	s.flushAndCount()
+	s.hurry()
 	s.WaitFor(func() { done = s.inFlight.awaitCompleted() })
 	return done
 }
@@ -168,7 +188,7 @@ func (s *submitter) takeProvisional() []*groupBuffer {
 	s.buffers.Lock()
 	defer s.buffers.Unlock()
 	buffers := s.inFlight.takeProvisional(s.buffers.byID)
-	slices.SortFunc(buffers, func(a, b *groupBuffer) int { return cmp.Compare(a.id, b.id) })
+	slices.SortFunc(buffers, byGroup)
 	return buffers
 }
 

@@ -122,3 +122,26 @@ func TestACloseWaitsOnlyForItsOwnAcksInStoredQueues(t *testing.T) {
 		})
 	}
 }
+
+func TestAnAckStopsLingeringOnceAClientWaits(t *testing.T) {
+	for name, wait := range map[string]func(*closer){
+		"stored":   func(u *closer) { u.conn.AwaitStored() },
+		"confirms": func(u *closer) { u.conn.AwaitConfirms() },
+		"mark":     func(u *closer) { u.conn.Mark().AwaitConfirms() },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			u := ackInGroup(t, 1)
+			u.conn.Flush()
+			u.begin(wait)
+			taken := u.group.taken
+			if len(taken) != 2 || !taken[0].MayLinger || taken[1].MayLinger {
+				t.Errorf("%s: %d submissions, want the lingering ack, and then one that doesn't linger", name, len(taken))
+			}
+			taken[0].Done(raftgroup.Outcome{Index: 1})
+			u.begin(wait)
+			if len(u.group.taken) != len(taken) {
+				t.Errorf("%s: a wait after the ack's result costs another submission", name)
+			}
+		})
+	}
+}

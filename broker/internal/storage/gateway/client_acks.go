@@ -5,20 +5,19 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A message to another broker wakes seven goroutines, which costs far more than the ack in it. So the Client holds
-// back acks that closely follow an earlier one, and sends them together. Before the Client sends any other message,
-// it sends the held acks, so the leader gets everything in the original order.
-//
-// Example: an ack at 0 ms is sent at once. Acks at 1 ms and 3 ms are held, and a timer sends both at 5 ms. That begins
-// another period of holding, until 10 ms. If the next ack comes at 12 ms, it is sent at once.
+// acks back. Before it sends any other message, such as a publish, it sends the held acks. They then share that
+// message's packet, and the leader gets everything in the original order. If no other message comes, a timer sends them.
 //
 // Until the leader has an ack, the acked message counts against its consumer's prefetch. So acks are
-// held only while at least half of that prefetch is free.
+// held only while at least half of that prefetch is free. Each ack and each delivery checks that.
 const (
-	// ackHold is how long after sending acks the Client holds further ones.
-	ackHold = 5 * time.Millisecond
+	// ackHold is the longest time for which an ack is held. It may then linger at the leader for raftgroup.AckLinger.
+	// docs/operating/losses.md promises the sum of the two.
+	ackHold = 25 * time.Millisecond
 	// No further ack is held once a consumer's unacked messages and the held acks together exceed maxHeld, however
 	// large the prefetch is.
 	maxHeld = 64
@@ -26,8 +25,7 @@ const (
 
 // heldAcks describes the acks that a Client holds in mu.waiting.
 type heldAcks struct {
-	messages uint64    // the number of acked messages
-	until    time.Time // acks are held until this time
+	messages uint64 // the number of acked messages
 	timerSet bool
 }
 
@@ -37,11 +35,9 @@ func (c *Client) hold(s *Submission) bool {
 	if !s.MayLinger || c.mu.leader == c.Self {
 		return false
 	}
-	h, now := &c.mu.held, s.since
-	isUrgent := func(n Settlement) bool { return h.isUrgent(n, c.mu.channels, &c.mu.consumers) }
-	followsClosely := now.Before(h.until)
-	if !followsClosely || slices.ContainsFunc(s.Settlements, isUrgent) {
-		h.until = now.Add(ackHold)
+	h := &c.mu.held
+	isUrgent := func(n Settlement) bool { return h.isUrgent(n.Channel, n.Queue, c.mu.channels, &c.mu.consumers) }
+	if slices.ContainsFunc(s.Settlements, isUrgent) {
 		return false
 	}
 	for _, n := range s.Settlements {
@@ -49,40 +45,46 @@ func (c *Client) hold(s *Submission) bool {
 	}
 	if !h.timerSet {
 		h.timerSet = true
-		c.AfterFunc(h.until.Sub(now), c.sendHeld)
+		c.AfterFunc(ackHold, c.sendHeld)
 	}
 	return true
 }
 
-// sendHeld sends the held acks when their timer fires. That begins another period of holding.
+// sendHeld sends the held acks when their timer fires.
 func (c *Client) sendHeld() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.held.timerSet = false
-	c.mu.held.until = c.Now().Add(ackHold)
 	c.sendWaiting()
 }
 
-// isUrgent reports whether the leader needs a settlement at once, because the consumer's prefetch may soon be used
-// up. With a prefetch of 20 and 3 held acks, that is so if the channel has more than 7 unacked messages from the
-// queue. h.messages covers the held acks of all consumers, which errs towards sending.
+// needsRoomAfter reports whether new deliveries have made the held acks urgent. REQUIRES: the deliveries are recorded.
+func (h *heldAcks) needsRoomAfter(deliveries []queue.Delivery, channels channelTable, consumers *consumerTable) bool {
+	return h.messages > 0 && slices.ContainsFunc(deliveries, func(d queue.Delivery) bool {
+		return h.isUrgent(d.Channel, d.Queue, channels, consumers)
+	})
+}
+
+// isUrgent reports whether the leader needs a channel's acks for a queue at once, because the consumer's prefetch may
+// soon be used up. With a prefetch of 20 and 3 held acks, that is so if the channel has more than 7 unacked messages
+// from the queue. h.messages covers the held acks of all consumers, which errs towards sending.
 //
-// REQUIRES: the settlement's messages still count as unacked.
-func (h *heldAcks) isUrgent(n Settlement, channels channelTable, consumers *consumerTable) bool {
+// REQUIRES: the messages of a new ack still count as unacked.
+func (h *heldAcks) isUrgent(id queue.ChannelID, q entry.QueueID, channels channelTable, consumers *consumerTable) bool {
 	// The calculation needs one known consumer with a prefetch of its own. Without one, each ack is urgent.
-	ch := channels[n.Channel]
+	ch := channels[id]
 	if ch == nil || ch.prefetch > 0 {
 		return true // A channel's prefetch also counts the messages of other queues.
 	}
-	if ch.others[n.Queue] != nil {
+	if ch.others[q] != nil {
 		return true // The unacked messages went to several receivers.
 	}
-	receiver := consumers.all[ch.by[n.Queue]]
+	receiver := consumers.all[ch.by[q]]
 	if receiver == nil || receiver.NoAck {
 		return true // The messages came from basic.get, or their consumer is gone, or a prefetch doesn't apply to it.
 	}
 	limit := holdLimit(receiver.Prefetch)
-	return h.messages >= limit || ch.unacked[n.Queue].Exceeds(limit-h.messages)
+	return h.messages >= limit || ch.unacked[q].Exceeds(limit-h.messages)
 }
 
 // holdLimit returns how many unacked messages and held acks a consumer may have together, before its acks are urgent.

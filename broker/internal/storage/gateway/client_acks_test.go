@@ -57,14 +57,13 @@ func (u *ackingClient) expectSent(n int) {
 	}
 }
 
-func TestAcksThatFollowCloselyAreSentTogether(t *testing.T) {
+func TestHeldAcksLeaveWithTheirTimerOrTheNextMessage(t *testing.T) {
 	u := newAckingClient(t, 0)
 	u.ack(4)
-	u.expectSent(1)
+	u.expectSent(0)
 	if len(u.timers) != 1 {
 		t.Fatalf("%d timers are set, want 1", len(u.timers))
 	}
-	u.clock = u.clock.Add(ackHold)
 	u.timers[0]()
 	u.expectSent(4)
 
@@ -77,16 +76,14 @@ func TestAcksThatFollowCloselyAreSentTogether(t *testing.T) {
 	u.expectSent(7)
 }
 
-func TestRareAcksAreSentAtOnce(t *testing.T) {
-	u := newAckingClient(t, 0)
-	for i := range 3 {
-		u.ack(1)
-		u.expectSent(i + 1)
-		u.clock = u.clock.Add(ackHold)
-	}
-	if len(u.timers) > 0 {
-		t.Errorf("%d timers are set, want none", len(u.timers))
-	}
+// A consumer may wait for a full prefetch before it acks again.
+func TestDeliveriesThatUseHalfOfThePrefetchSendTheHeldAcks(t *testing.T) {
+	u := newAckingClient(t, 20)
+	u.ack(3)
+	u.deliver(7)
+	u.expectSent(0)
+	u.deliver(1)
+	u.expectSent(3)
 }
 
 func TestAcksAreHeldOnlyWhileHalfOfThePrefetchIsFree(t *testing.T) {
@@ -100,12 +97,11 @@ func TestAcksAreHeldOnlyWhileHalfOfThePrefetchIsFree(t *testing.T) {
 		u := newAckingClient(t, c.prefetch)
 		u.Limit(1, c.shared)
 		u.deliver(c.inProgress)
+		u.ack(c.held)
+		u.expectSent(0)
 		u.ack(1)
-		for sent := 1; sent < 3; sent += c.held + 1 {
-			u.ack(c.held)
-			u.expectSent(sent)
-			u.ack(1)
-			u.expectSent(sent + c.held + 1)
+		if len(u.sent) < max(c.held, 1) {
+			t.Errorf("%+v: the submissions %v were sent, want at least the held ones", c, u.sent)
 		}
 	}
 }
@@ -125,7 +121,7 @@ func TestHeldAcksWaitForRoomOnTheLane(t *testing.T) {
 	open := u.Remote
 	u.Remote = fullLane{open}
 	u.timers[0]()
-	u.expectSent(1)
+	u.expectSent(0)
 	u.Remote = open
 	u.Writable("b2")
 	u.expectSent(3)

@@ -59,6 +59,9 @@ func (c *Client) Receive(from string, m *Message) {
 	case MsgDeliver:
 		var onStack [4]deliveryBatch
 		batches := c.recordDeliveries(onStack[:0], m)
+		if c.mu.held.needsRoomAfter(m.Deliveries, c.mu.channels, &c.mu.consumers) {
+			c.sendWaiting()
+		}
 		epoch := c.mu.epoch
 		c.mu.Unlock()
 		for _, b := range batches {

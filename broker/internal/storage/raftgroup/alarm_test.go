@@ -14,6 +14,8 @@ type clockedLoop struct {
 	timers map[int]time.Time // the timers that have neither fired nor been stopped
 	set    int               // how many timers were set
 	fired  int
+
+	submitted uint64
 }
 
 // slowLog is a log whose writes take as long as the test wants.
@@ -51,8 +53,9 @@ func (c *clockedLoop) rounds() {
 }
 
 func (c *clockedLoop) submit(s Submission) {
-	s.Ops = TakeOps()
-	c.SubmitInternal(&s)
+	c.submitted++
+	s.Ops, s.Session, s.Seq = TakeOps(), 1, c.submitted
+	c.Submit(&s)
 	c.rounds()
 }
 
@@ -121,5 +124,17 @@ func TestNoAlarmRingsWhileSubmissionsWaitForTheLog(t *testing.T) {
 	c.rounds()
 	if c.log.proposed != 1 {
 		t.Errorf("%d entries were proposed after the log had caught up, want 1", c.log.proposed)
+	}
+}
+
+// Delayed messages become ready through a submission of the group itself.
+func TestTheGroupsOwnSubmissionLingersOnlyBriefly(t *testing.T) {
+	c := newClockedLoop(t)
+	c.submit(Submission{MayLinger: true})
+	c.SubmitInternal(&Submission{Ops: TakeOps(), MayLinger: true})
+	c.rounds()
+	c.pass(ownLinger)
+	if c.log.proposed != 1 {
+		t.Errorf("%d entries were proposed after ownLinger, want 1", c.log.proposed)
 	}
 }

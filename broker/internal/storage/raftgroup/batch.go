@@ -12,10 +12,12 @@ const (
 	// AckLinger is the usual value of Config.AckLinger. Acks linger (are delayed) so that they share
 	// one entry, and so need only one fsync on each mirror. maxLingering is the maximum number of
 	// submissions that may linger.
-	AckLinger    = 5 * time.Millisecond
+	AckLinger    = 25 * time.Millisecond
 	maxLingering = 64
-	// appendDelay is how long small entries are batched before they are sent to the mirrors that are
-	// not needed for a majority.
+	// ownLinger bounds the lingering of the group's own submissions, because they make messages ready.
+	ownLinger = 5 * time.Millisecond
+	// appendDelay is how long the leader waits for a commit, before it turns to the mirrors that a majority
+	// usually doesn't need.
 	appendDelay = 5 * time.Millisecond
 )
 
@@ -46,8 +48,10 @@ func (l *Loop) SubmitInternal(s *Submission) {
 func (l *Loop) lingerEndWith(s *Submission) (end time.Time) {
 	joins := len(l.pending) > 0
 	switch {
-	case joins && (s.MayLinger || l.lingerEnd.IsZero()):
+	case joins && l.lingerEnd.IsZero():
 		return l.lingerEnd
+	case s.MayLinger && s.Session == 0:
+		end = l.Now().Add(min(ownLinger, l.config.AckLinger))
 	case s.MayLinger:
 		end = l.Now().Add(l.config.AckLinger)
 	case s.Session != 0 && l.config.CommitDelay > 0:
@@ -164,7 +168,7 @@ func (l *Loop) batchBuffer(size int) []byte {
 	return l.spareBatch[:0]
 }
 
-// sendDelayed sends the delayed appends once they have waited for appendDelay.
+// sendDelayed sends the delayed appends if they wait for their commit, and nothing was applied for appendDelay.
 func (l *Loop) sendDelayed() {
 	if !l.consensus.AppendsDelayed() {
 		l.delayEnd = time.Time{}

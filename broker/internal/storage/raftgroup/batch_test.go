@@ -20,7 +20,7 @@ func (c *countedLog) Propose(payload []byte) (uint64, error) {
 // A batch with only acks lingers (is delayed) for at most AckLinger. If a caller waits for the result
 // of any request, the acks are proposed at once.
 func TestAcksLinger(t *testing.T) {
-	ack := func() *Submission { return &Submission{Ops: append(TakeOps(), 1), MayLinger: true} }
+	ack := func() *Submission { return &Submission{Ops: append(TakeOps(), 1), MayLinger: true, Session: 1} }
 	for _, c := range []struct {
 		name string
 		then func(l *Loop, now *time.Time)
@@ -33,7 +33,7 @@ func TestAcksLinger(t *testing.T) {
 		{"leadership is handed over", func(l *Loop, _ *time.Time) { l.Flush() }, 1},
 		{"many acks are pending", func(l *Loop, _ *time.Time) {
 			for range maxLingering {
-				l.SubmitInternal(ack())
+				l.Submit(ack())
 			}
 		}, 1},
 	} {
@@ -52,7 +52,7 @@ func TestAcksLinger(t *testing.T) {
 			l.SetMachine(&completingMachine{loop: l})
 			l.Round()
 
-			l.SubmitInternal(ack())
+			l.Submit(ack())
 			l.Round()
 			if log.proposed != 0 || len(wakes) != 1 || wakes[0] != AckLinger {
 				t.Fatalf("got %d entries and the timers %v, want no entry and one timer of AckLinger", log.proposed, wakes)
