@@ -20,7 +20,8 @@
 // # Life of an entry
 //
 //  1. Log.Append queues the entry. The writer writes all pending appends as one batch, and syncs.
-//     Then it calls the callback Append.Done. An early append is done before the fsync (early.go).
+//     Then it calls the callback Append.Done. An early append is done before the fsync (early.go). If other
+//     groups' appends usually follow at once, the writer first waits for them (burst.go).
 //  2. Log.Release marks the entry's body as no longer needed.
 //  3. Log.Checkpoint raises the floor past the entry. If the entry is released, it is now dead.
 //  4. Compaction copies the live entries of the oldest segment to the end of the log. It then drops

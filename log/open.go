@@ -114,6 +114,7 @@ func (l *Log) start(r *recovery) error {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard
 	}
 	l.queue = newQueue(l.options.QueueBytes, l.options.QueueAppends)
+	l.queue.sharesSyncs = l.options.Fsync == Always
 	l.writer = w
 	l.compactor = newCompactor(l)
 	go w.run()

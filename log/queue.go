@@ -12,6 +12,7 @@ type queue struct {
 	maxBytes, maxAppends int
 	wake                 chan struct{} // capacity 1; signals that appends are waiting or the queue is closed
 	created              time.Time
+	sharesSyncs          bool // appends wait for their fsync, so it pays to gather them
 
 	mu struct {
 		sync.Mutex
@@ -21,6 +22,8 @@ type queue struct {
 		bytes   int    // total size of the waiting and taken appends
 		count   int
 		closed  bool
+		bursts  bursts
+		alarm   *time.Timer // wakes the writer if a burst stays smaller than usual
 		// progress is the time when the writer last finished a batch, relative to queue.created. The field
 		// slowest is the longest time that a batch has recently taken. A batch's time is measured from the
 		// end of the previous batch or from the arrival of the oldest item, whichever is later.
@@ -46,6 +49,8 @@ type item struct {
 func newQueue(maxBytes, maxAppends int) *queue {
 	q := &queue{maxBytes: maxBytes, maxAppends: maxAppends, wake: make(chan struct{}, 1), created: time.Now()}
 	q.mu.space.L = &q.mu
+	q.mu.alarm = time.AfterFunc(burstTime, q.signal)
+	q.mu.alarm.Stop()
 	return q
 }
 
@@ -76,9 +81,25 @@ func (q *queue) push(a Append, refill bool) bool {
 	q.mu.waiting = append(q.mu.waiting, it)
 	q.mu.bytes += it.size
 	q.mu.count++
+	wakes := !q.awaitsBurst(&it)
 	q.mu.Unlock()
-	q.signal()
+	if wakes {
+		q.signal()
+	}
 	return true
+}
+
+// awaitsBurst reports whether the writer may sleep on after a new append: see burst.go. If so, the alarm is set.
+// REQUIRES: mu held.
+func (q *queue) awaitsBurst(it *item) bool {
+	if q.sharesSyncs && len(it.Entries) > 0 && !it.Early && !it.refill {
+		if wait := q.mu.bursts.note(it.Group, it.since); wait > 0 {
+			q.mu.alarm.Reset(wait)
+			return true
+		}
+	}
+	q.mu.alarm.Stop()
+	return false
 }
 
 func (q *queue) signal() {
