@@ -6,10 +6,14 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// A group rests while its log grows by less than restBytes in restTime. It then doesn't wait for more growth: a checkpoint
-// is due once it frees checkpointRatio times its own size, and at least minFreedBytes.
+// A group is calm while its log grows by less than calmBytes in restTime. It then doesn't wait for more growth: a checkpoint
+// is due once it frees checkpointRatio times its own size, and at least minFreedBytes. So the log drops its segments one
+// by one, and reuses each file. It would otherwise drop more at once than it keeps as spares, and fill new ones with zeros.
+//
+// Below restBytes the group also rests: see mustRetain.
 const (
 	restTime      = 5 * time.Second
+	calmBytes     = 4 << 20
 	restBytes     = 512 << 10
 	minFreedBytes = 2 << 20
 )
@@ -20,14 +24,15 @@ type rest struct {
 	grown int64
 }
 
-// look reports whether a quiet period has just ended.
-func (r *rest) look(now time.Time) (rests bool) {
+// look reports whether a period has just ended in which the group was calm, or has even rested.
+func (r *rest) look(now time.Time) (isCalm, rests bool) {
 	if now.Sub(r.since) < restTime {
-		return false
+		return false, false
 	}
-	rests = !r.since.IsZero() && r.grown < restBytes
+	isCalm = !r.since.IsZero() && r.grown < calmBytes
+	rests = isCalm && r.grown < restBytes
 	*r = rest{since: now}
-	return rests
+	return isCalm, rests
 }
 
 func (k *Checkpointer) due() bool {

@@ -15,18 +15,20 @@ func TestAGroupRestsAfterAWholeQuietPeriod(t *testing.T) {
 		name  string
 		after time.Duration
 		grown int64
-		want  bool
+
+		isCalm, rests bool
 	}{
-		{"at its start", 0, 0, false},
-		{"within a period", restTime - 1, 0, false},
-		{"after a quiet period", 1, restBytes - 1, true},
-		{"after a busy period", restTime, restBytes, false},
-		{"after the next quiet period", restTime, 0, true},
+		{"at its start", 0, 0, false, false},
+		{"within a period", restTime - 1, 0, false, false},
+		{"after a quiet period", 1, restBytes - 1, true, true},
+		{"after a calm period", restTime, restBytes, true, false},
+		{"after a busy period", restTime, calmBytes, false, false},
+		{"after the next quiet period", restTime, 0, true, true},
 	} {
 		now = now.Add(step.after)
 		r.grown += step.grown
-		if got := r.look(now); got != step.want {
-			t.Errorf("%s, the group rests: %t, want %t", step.name, got, step.want)
+		if isCalm, rests := r.look(now); isCalm != step.isCalm || rests != step.rests {
+			t.Errorf("%s, the group is calm: %t, and rests: %t; want %t and %t", step.name, isCalm, rests, step.isCalm, step.rests)
 		}
 	}
 }

@@ -140,8 +140,8 @@ func (k *Checkpointer) Request() { k.requested = true }
 // still needs earlier entries, so that the mirror can catch up from the log.
 // replicate.Node.RetainFrom bounds that delay. l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
-	rests := k.rest.look(l.lastRound)
-	if k.ready == nil && !k.writing() && (k.due() || (rests && k.wouldFreeMuch())) {
+	isCalm, rests := k.rest.look(l.lastRound)
+	if k.ready == nil && !k.writing() && (k.due() || (isCalm && k.wouldFreeMuch())) {
 		k.requested = false
 		at, write := k.Capture()
 		k.ready = &readyCheckpoint{at, write, k.state.Weight()}
