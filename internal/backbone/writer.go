@@ -1,6 +1,9 @@
 package backbone
 
-import "sync"
+import (
+	"runtime"
+	"sync"
+)
 
 // Limits of the send queues of one traffic class. Data frames have a separate limit: Config.Transit
 // per lane.
@@ -103,6 +106,9 @@ func (w *writer) run() {
 	defer close(w.done)
 	var burst []item
 	for range w.wake {
+		// Go runs a woken goroutine next, so each message would get a packet of its own. On a busy broker, other
+		// goroutines are ready to add theirs.
+		runtime.Gosched()
 		for {
 			var closed bool
 			if burst, closed = w.take(burst[:0]); closed {
