@@ -38,6 +38,7 @@ type host struct {
 
 	wallClock  atomic.Int64 // how far the wall clock is ahead of the process's own
 	slowness   atomic.Int64 // added to each sync
+	syncs      atomic.Int64 // counts the syncs of all files
 	leaves     atomic.Bool  // an operator has asked to remove the broker
 	removed    atomic.Bool
 	wasSick    atomic.Bool  // the broker has judged itself sick or stalled
@@ -75,7 +76,10 @@ func (r *run) addHost(joins bool) {
 func (h *host) insertDisk() {
 	r := h.r
 	disk := memdisk.New(uint64(r.IntN(1 << 30)))
-	disk.SetSyncTime(func() time.Duration { return r.Between(0, r.plan.syncTime) + time.Duration(h.slowness.Load()) })
+	disk.SetSyncTime(func() time.Duration {
+		h.syncs.Add(1)
+		return r.Between(0, r.plan.syncTime) + time.Duration(h.slowness.Load())
+	})
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disk = disk
