@@ -109,6 +109,9 @@ func (o *rescue) servesAll(h *host) bool {
 	if err != nil || o.readiness(h) != nil || len(v.Switching) > 0 || slices.ContainsFunc(v.Groups, lacksLeader) {
 		return false
 	}
+	if isStandby(h, v) { // A switch has just ended, and the broker is about to restart in its new role.
+		return false
+	}
 	return o.withChannel(h, func(channel *amqp091.Channel) (err error) {
 		for _, queue := range disasterQueues {
 			_, counting := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
@@ -118,12 +121,16 @@ func (o *rescue) servesAll(h *host) bool {
 	}) == nil
 }
 
+func isStandby(h *host, v apitypes.Cluster) bool {
+	return slices.ContainsFunc(v.Standbys, func(b apitypes.Standby) bool { return b.Name == h.Name })
+}
+
 // takeStep does what the manual says next: it promotes a standby if there is one, and otherwise removes the lost brokers.
 func (o *rescue) takeStep() error {
 	var answers []string
 	for _, h := range o.survivors() {
 		v, err := o.status(h)
-		if err == nil && slices.ContainsFunc(v.Standbys, func(b apitypes.Standby) bool { return b.Name == h.Name }) {
+		if err == nil && isStandby(h, v) {
 			answers = append(answers, fmt.Sprint(o.promoteAs(h, o.request)))
 		} else {
 			answers = append(answers, o.removeLost(h, v)...)
