@@ -103,14 +103,14 @@ func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
 
 // AppendsDelayed reports whether entries that are not committed yet are delayed for lazy mirrors. Committed ones can
 // wait for the next tick.
-func (n *Node) AppendsDelayed() bool { return n.uncommittedDelayed() > 0 }
+func (n *Node) AppendsDelayed() bool { return n.delayedAppends.mostAfter(n.hardState.Commit) > 0 }
 
-// uncommittedDelayed returns the largest number of uncommitted entries that are delayed for one mirror.
-func (n *Node) uncommittedDelayed() (most uint64) {
-	for _, m := range n.delayedAppends {
+// mostAfter returns the largest number of entries after an index that one of the appends has.
+func (a appendsByMirror) mostAfter(index uint64) (most uint64) {
+	for _, m := range a {
 		// m's index precedes its first entry.
-		if last := m.GetIndex() + uint64(len(m.GetEntries())); last > n.hardState.Commit {
-			most = max(most, last-max(m.GetIndex(), n.hardState.Commit))
+		if last := m.GetIndex() + uint64(len(m.GetEntries())); last > index {
+			most = max(most, last-max(m.GetIndex(), index))
 		}
 	}
 	return most
@@ -123,7 +123,7 @@ func (n *Node) SendDelayed() {
 	if n.err != nil {
 		return
 	}
-	if n.uncommittedDelayed() > 1 {
+	if n.delayedAppends.mostAfter(n.hardState.Commit) > 1 {
 		n.suspendLazyAppends(suspendSlowTicks)
 	}
 	n.release(func(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 })
