@@ -11,7 +11,8 @@ import (
 // ticks.
 
 // isNeedlessHeartbeat reports whether m is a heartbeat for a voter that has acknowledged new entries since the
-// previous tick. It records the voter's progress for the next one. A heartbeat with a context serves ReadIndex, and is always needed.
+// previous tick. It records the voter's progress for the next one. A heartbeat with a context serves ReadIndex, and
+// is always needed.
 func (n *Node) isNeedlessHeartbeat(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat || len(m.GetContext()) > 0 || !n.config.PiggybackCommits {
 		return false

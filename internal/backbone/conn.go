@@ -31,6 +31,7 @@ type natsConn interface {
 func newConn(b *Backbone, class Class) *conn {
 	c := &conn{class: class, b: b}
 	c.w = newWriter(c.publish, c.flush)
+	c.w.gathers = class == Gateway // It has a message for each publish. Heartbeats and entries must not wait.
 	c.out = newOutgoing(b, class, c.w, slices.Contains(b.config.HoldBroken, class))
 	c.in = newIncoming(b, class)
 	return c

@@ -31,6 +31,9 @@ type item struct {
 type writer struct {
 	publish func(item)
 	flush   func() // called after each burst of publishes
+	// gathers makes the writer yield before it takes its items. Go runs a woken goroutine next, so each message would
+	// otherwise get a packet of its own, although other goroutines are ready to add theirs.
+	gathers bool
 	wake    chan struct{}
 	done    chan struct{}
 	mu      struct {
@@ -106,9 +109,9 @@ func (w *writer) run() {
 	defer close(w.done)
 	var burst []item
 	for range w.wake {
-		// Go runs a woken goroutine next, so each message would get a packet of its own. On a busy broker, other
-		// goroutines are ready to add theirs.
-		runtime.Gosched()
+		if w.gathers {
+			runtime.Gosched()
+		}
 		for {
 			var closed bool
 			if burst, closed = w.take(burst[:0]); closed {
