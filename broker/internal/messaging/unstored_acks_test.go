@@ -138,8 +138,13 @@ func TestAnAckStopsLingeringOnceAClientWaits(t *testing.T) {
 				t.Errorf("%s: %d submissions, want the lingering ack, and then one that doesn't linger", name, len(taken))
 			}
 			taken[0].Done(raftgroup.Outcome{Index: 1})
+			synctest.Wait()
+
+			u = ackInGroup(t, 1)
+			u.conn.Flush()
+			u.group.taken[0].Done(raftgroup.Outcome{Index: 1})
 			u.begin(wait)
-			if len(u.group.taken) != len(taken) {
+			if len(u.group.taken) != 1 {
 				t.Errorf("%s: a wait after the ack's result costs another submission", name)
 			}
 		})
