@@ -87,9 +87,7 @@ func (w *model) full(o modelOp) bool {
 // only if the enqueue carries no producer sequence number.
 func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *Effects) {
 	r.Ops = append(r.Ops, OpResult{Op: ordinal, Kind: o.kind, Code: Full})
-	if _, known := w.sessions[r.Session]; known {
-		w.refused[fmt.Sprint(r.Session, " ", r.Seq, " ", ordinal)] = true
-	}
+	w.rememberRefusal(ordinal, r)
 	for _, id := range o.queues {
 		q := w.queues[id]
 		switch {
@@ -107,6 +105,13 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 		default:
 			fx.noteRemoved(id, figures.Refused, 1)
 		}
+	}
+}
+
+// rememberRefusal records that an op was refused when its submission was first applied.
+func (w *model) rememberRefusal(ordinal int, r *Result) {
+	if _, known := w.sessions[r.Session]; known && !r.Duplicate {
+		w.refused[fmt.Sprint(r.Session, " ", r.Seq, " ", ordinal)] = true
 	}
 }
 

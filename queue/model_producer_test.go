@@ -66,6 +66,7 @@ func (w *model) isNew(i int, o modelOp, r *Result, fx *Effects) bool {
 		if o.sequence+8192 <= highest {
 			r.Ops = append(r.Ops, OpResult{Op: i, Kind: o.kind, Code: TooOld, N: highest})
 			fx.TooOld = append(fx.TooOld, SequencedPublish{"/", o.producer, o.sequence, highest})
+			w.rememberRefusal(i, r)
 			return false
 		}
 		if p.sequences[o.sequence] {
