@@ -102,7 +102,9 @@ func (m *Mover) advance(ctx context.Context, q *topology.Queue) {
 	}
 	if err != nil && ctx.Err() == nil {
 		m.Logger.Debug("a step of a queue's move has failed", "queue", q.Name, "vhost", q.Vhost, "err", err)
-		_ = base.Sleep(ctx, leaderCheck) // Run's next pass may come at once.
+		// Run's next pass may come at once, so the job pauses. The pause ends between two of Run's regular passes. If it
+		// ended together with one, chance would decide whether that pass finds the job still running.
+		_ = base.Sleep(ctx, leaderCheck/2)
 	}
 }
 
