@@ -273,10 +273,10 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 		}
 	})
 	consumer := bt.OpenChannel(t, bt.Dial(t, c.Address("b3")))
-	deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(consumer.Consume("taken", "", false, false, false, false, nil))
+	deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(consumer.Consume("taken", "taker", false, false, false, false, nil))
 	clients.Go(func() {
 		for d := range deliveries {
-			if err := d.Ack(false); err != nil && !errors.Is(err, amqp091.ErrClosed) {
+			if err := d.Ack(false); err != nil {
 				t.Error(err)
 			}
 		}
@@ -303,7 +303,7 @@ func TestBackupUnderLoadIsConsistent(t *testing.T) {
 		last = len(kept)
 	}
 	close(stop)
-	consumer.Close()
+	bt.Must(t, consumer.Cancel("taker", false)) // An ack on a closed channel would end the connection.
 	clients.Wait()
 }
 

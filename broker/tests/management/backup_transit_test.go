@@ -1,7 +1,6 @@
 package management
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"testing"
@@ -55,12 +54,13 @@ func backUpCirclingMessages(t *testing.T, inTwoGroups bool) (all [][]int) {
 	defer rejecting.Wait()
 	for _, queue := range []string{"there", "back"} {
 		channel := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
-		defer channel.Close()
 		bt.Must(t, channel.Qos(10, 0, false))
-		deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(channel.Consume(queue, "", false, false, false, false, nil))
+		deliveries := bt.ValueOf[<-chan amqp091.Delivery](t)(channel.Consume(queue, queue, false, false, false, false, nil))
+		// The channel stays open until the last reject, because a reject on a closed channel ends the connection.
+		defer func() { bt.Must(t, channel.Cancel(queue, false)) }()
 		rejecting.Go(func() {
 			for d := range deliveries {
-				if err := d.Reject(false); err != nil && !errors.Is(err, amqp091.ErrClosed) {
+				if err := d.Reject(false); err != nil {
 					t.Error(err)
 				}
 			}
