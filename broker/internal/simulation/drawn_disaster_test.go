@@ -167,6 +167,11 @@ func (o *rescue) removeLost(h *host, v apitypes.Cluster) (answers []string) {
 		return []string{"the manual: the majority is lost, so promote a standby, or else run mirrormq recover"}
 	}
 	hasStandby := slices.ContainsFunc(v.Standbys, func(b apitypes.Standby) bool { return !o.hostNamed(b.Name).removed.Load() })
+	for _, b := range v.Standbys { // A switch waits for each standby, so the command's advice names the lost ones too.
+		if standby := (apitypes.Broker{Name: b.Name}); len(v.Switching) > 0 && isLost(standby) {
+			lost = append(lost, standby)
+		}
+	}
 	for _, b := range lost {
 		err := o.APIAt(h.Broker, http.MethodPost, "cluster/remove", stage.Object{"broker": b.Name}, nil)
 		if err == nil {

@@ -129,6 +129,25 @@ func TestASwitchIsCalledOffIfItsLostBrokerIsRemoved(t *testing.T) {
 	})
 }
 
+func TestASwitchIsCalledOffIfItsStandbyIsLostBeforeItJoins(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playScene(t, seed, sitesPlan(1), func(r *run) {
+			s := newSites(r, 1, 10*time.Millisecond)
+			r.playPhases(r.prepare, s.startStandbys, s.beginSwitch, s.loseStandbyAtOnce, s.removeNewSite)
+		})
+	})
+}
+
+// loseStandbyAtOnce cuts the standby's power for good, while the news of the switch is still on its way there.
+func (s *sites) loseStandbyAtOnce() error {
+	s.standby[0].burn()
+	s.wait(10 * time.Second)
+	if v, err := s.status(s.active[0]); err != nil || len(v.Switching) != 4 || len(v.Standbys) != 1 {
+		return fmt.Errorf("want a switch that waits for a standby, got %+v (error: %v)", v.Sites, err)
+	}
+	return nil
+}
+
 // loseNewSite cuts the standby's power for good, as soon as the former site drains.
 func (s *sites) loseNewSite() error {
 	h := s.standby[0]

@@ -35,7 +35,13 @@ func switchWaits(v *apitypes.Cluster) (lines []string) {
 	if err := checkSwitchMajorities(v); err != nil {
 		return []string{err.Error()}
 	}
-	for _, name := range brokersWhere(v, func(b *apitypes.Broker) bool { return !b.Running && !b.Leaves }) {
+	down := brokersWhere(v, func(b *apitypes.Broker) bool { return !b.Running && !b.Leaves })
+	for _, b := range v.Standbys { // A standby is among the brokers only once it has joined them.
+		if !b.Running && !slices.Contains(down, b.Name) {
+			down = append(down, b.Name)
+		}
+	}
+	for _, name := range down {
 		lines = append(lines, fmt.Sprintf("the switch may need %s, which is down: start it, or mirrormq remove %s", name, ui.ShellWord(name)))
 	}
 	return lines

@@ -94,3 +94,11 @@ func TestTheNextBrokerIsAskedIfOneIsSilentOrPartitioned(t *testing.T) {
 	clitest.Run(t, "", "replace", "b3", "--api", silent.URL+","+well).Want(t, exit.OK, "b3 is a member again")
 	clitest.Run(t, "", "remove", "b3", "--api", partitioned+","+partitioned).Want(t, exit.Timeout, "can't reach a majority")
 }
+
+func TestASwitchNamesAStandbyThatWasLostBeforeItJoined(t *testing.T) {
+	v := threeBrokers("active")
+	v.Switching, v.Standbys = []string{"b1", "b2", "b3", "s1"}, []apitypes.Standby{{Name: "s1"}}
+	if got := waits(&v); len(got) != 1 || !strings.HasSuffix(got[0], "mirrormq remove s1") {
+		t.Errorf("the advice is %q, want only the removal", got)
+	}
+}
