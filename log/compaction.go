@@ -109,7 +109,7 @@ func (m *compactor) run() {
 			return
 		}
 		m.saveIndexes()
-		for !m.stopping() && (m.checkDue() || m.isDueAtRest() || m.isDueWhenShort()) {
+		for !m.stopping() && (m.checkDue() || m.isDueAtRest() || m.isDueWhenShort() || m.isDueForReuse()) {
 			if err := m.compactOldest(); errors.Is(err, ErrDamaged) && !m.checkDue() {
 				// The log can do without this space, and an operator can still purge the damaged message.
 				m.log.options.Logger.Error("a damaged segment stays as it is", "err", err)

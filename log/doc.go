@@ -153,7 +153,7 @@
 //  3. The compactor removes the file, or keeps it as a spare, and syncs the directory.
 //
 // After a crash between any two steps the log opens with the same entries. A log at rest has a tighter
-// bound (rest.go).
+// bound (rest.go). A log that is short of spares drops a nearly dead segment early (spares.go).
 //
 // # The role of tidwall/wal
 //

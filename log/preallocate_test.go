@@ -103,6 +103,32 @@ func TestNewSegmentsReuseSpareFiles(t *testing.T) {
 	wantLast(t, l, 1, 1, 1100)
 }
 
+// The slack is far away, and the quiet group's entry lies in the oldest segment.
+func TestAQuietGroupDoesNotKeepFilesFromBeingReused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		l, f := openFaulty(t, dir, Options{SlackBytes: 1000 * small})
+		var reused atomic.Int64
+		f.hook(func(step, path string) error {
+			if step == "rename" && filepath.Dir(path) == filepath.Join(dir, segmentsName) && !strings.Contains(path, sparePrefix) {
+				reused.Add(1)
+			}
+			return nil
+		})
+		mustAppend(t, l, Append{Group: 2, Entries: entries(2, 1, 1, 1, 100)})
+		const last = 1000
+		for i := uint64(1); i <= last; i++ {
+			passThrough(t, l, i, i)
+			synctest.Wait()
+		}
+		if got, segments := reused.Load(), int64(last*330/small); got < segments*3/4 {
+			t.Errorf("%d of %d segments reuse a file, want at least three quarters", got, segments)
+		}
+		wantEntry(t, l, 2, 1, 1, 100)
+		mustClose(t, l)
+	})
+}
+
 func sequenceOf(t testing.TB, path string) uint64 {
 	t.Helper()
 	firsts, err := listSegments(files.OS, filepath.Dir(path))

@@ -15,8 +15,10 @@ const (
 	// maxSpares is how many spare files a busy log keeps. One checkpoint frees about that many segments at once.
 	maxSpares = 8
 	// calmSpares is how many of them stay once compaction has dropped no segment for calmTime.
-	calmSpares  = 2
-	calmTime    = 3 * time.Second
+	calmSpares = 2
+	calmTime   = 3 * time.Second
+	// reuseRatio is how many bytes of zeros each copied byte must save.
+	reuseRatio  = 8
 	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
 )
 
@@ -70,12 +72,27 @@ func (s *spares) takeBeyond(leave int) string {
 	return path
 }
 
+// isDueForReuse reports whether the oldest segment should make way because spares are running out. It may still have
+// a few live entries, usually of a quiet group. Their copy costs less than the zeros for a new file.
+func (m *compactor) isDueForReuse() bool {
+	isNearlyDead := func(c *catalog, _ int64) bool {
+		return len(c.segments) > 1 && c.segments[0].live <= c.segments[0].size/reuseRatio
+	}
+	return m.log.spares.count() < calmSpares && m.isDueBy(isNearlyDead, freeSegments)
+}
+
 // trim removes all but the given number of files.
 func (s *spares) trim(system files.System, leave int) (err error) {
 	for path := s.takeBeyond(leave); path != ""; path = s.takeBeyond(leave) {
 		err = errors.Join(err, ignoreMissing(system.Remove(path)))
 	}
 	return err
+}
+
+func (s *spares) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.free)
 }
 
 func (s *spares) bytes() (sum int64) {
