@@ -124,11 +124,24 @@ type Batch struct {
 	payload     []byte
 	submissions varint.Reader // the rest of the payload after the current submission
 	ops         varint.Reader // the rest of the current submission; its offsets are offsets in the payload
+	nextKind    Kind          // the first byte of ops: see readAhead
 	ranges      []entry.Range
 }
 
 // batchOfOps returns a Batch on which NextOp reads the ops of one submission.
-func batchOfOps(ops []byte) Batch { return Batch{payload: ops, ops: varint.NewReader(ops)} }
+func batchOfOps(ops []byte) Batch {
+	b := Batch{payload: ops, ops: varint.NewReader(ops)}
+	b.readAhead()
+	return b
+}
+
+// readAhead looks at the next op's kind. That byte follows a body, and is seldom in the processor's cache. So it is read
+// one op early, and arrives while the caller applies the current op.
+func (b *Batch) readAhead() {
+	if rest := b.ops.Rest(); len(rest) > 0 {
+		b.nextKind = Kind(rest[0])
+	}
+}
 
 // Open starts decoding a payload, which must not change during decoding. It reuses the range buffer.
 func (b *Batch) Open(payload []byte) error {
@@ -192,6 +205,7 @@ func (b *Batch) NextSubmission() bool {
 	// payload.
 	b.ops = varint.NewReader(b.payload[:r.Offset()])
 	b.ops.Take(uint64(r.Offset() - size))
+	b.readAhead()
 	return !r.Failed()
 }
 
@@ -215,7 +229,8 @@ func (b *Batch) NextOp(op *Op) bool {
 		return false
 	}
 	op.clearPrefixes()
-	op.Kind = Kind(r.Byte())
+	op.Kind = b.nextKind
+	r.Take(1)
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
@@ -228,6 +243,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	default:
 		b.readQueueOp(op)
 	}
+	b.readAhead()
 	return !r.Failed()
 }
 
