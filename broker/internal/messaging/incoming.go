@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // incoming is a channel's partly received publish. A body in one piece is not stored here: it is
@@ -33,14 +34,12 @@ type incoming struct {
 	reserved bool
 }
 
-// keepOptions stores a copy of o, because o.Producer points into the protocol's input.
-func (in *incoming) keepOptions(o queueargs.PublishOptions) {
-	if o.Sequence > 0 {
-		o.Producer = append(in.Options.Producer[:0], o.Producer...)
-	} else {
-		o.Producer = in.Options.Producer[:0]
-	}
-	in.Options = o
+// parseOptions fills in.Options. It copies the producer's name, which would point into the protocol's input.
+func (in *incoming) parseOptions(quorums *queueargs.AckQuorums, properties amqp.RawProperties) error {
+	buffer := in.Options.Producer[:0]
+	err := quorums.ParseHeaders(properties, &in.Options)
+	in.Options.Producer = append(buffer, in.Options.Producer...)
+	return err
 }
 
 // grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the

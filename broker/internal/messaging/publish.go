@@ -134,15 +134,13 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 // takeOptions reads the headers that are options for the broker, such as the producer's sequence number. It returns the
 // properties without the producer's headers, if the broker itself has set those.
 func (p *Publisher) takeOptions(properties amqp.RawProperties) (amqp.RawProperties, error) {
-	c := p.parts
-	options, err := c.broker.quorums.Load().ParseHeaders(properties)
-	if err != nil {
+	c, options := p.parts, &p.incoming.Options
+	if err := p.incoming.parseOptions(c.broker.quorums.Load(), properties); err != nil {
 		return nil, err
 	}
 	if c.isLink { // After the confirm, a link acks the message at its source, so no failover may undo the publish.
 		options.MinQuorum = c.broker.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
-	p.incoming.keepOptions(options)
 	// A consumer may publish the message again with all its headers. It would then lose the message as a duplicate,
 	// although it never chose to use producers.
 	if options.Sequence > 0 && c.producers.isNamedByBroker(options.Producer) {

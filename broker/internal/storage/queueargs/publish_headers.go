@@ -41,16 +41,16 @@ type PublishOptions struct {
 	Restored *Restored
 }
 
-// ParseHeaders reads the options of a publish in one pass over its headers. An invalid header gives
+// ParseHeaders overwrites o with the options of a publish, in one pass over its headers. An invalid header gives
 // an error with the code 406. ParseHeaders allocates only for an error.
 //
 // An idempotent producer's publish needs a quorum of at least a majority. The reason is that the
 // sequence number may be too old to be accepted, and the broker learns this only once the publish
 // is committed.
-func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOptions, err error) {
-	o.MinQuorum = replicate.QuorumLeader
+func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOptions) (err error) {
+	*o = PublishOptions{MinQuorum: replicate.QuorumLeader}
 	if properties.Flags()&amqp.FlagHeaders == 0 {
-		return o, nil
+		return nil
 	}
 	rest, _ := properties.Headers()
 	var producer, sequence, checksum, quorum amqp.RawField // Type is 0 until the header is found.
@@ -77,18 +77,18 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties) (o PublishOption
 	}
 	if quorum.Type != 0 {
 		if o.MinQuorum, err = k.parseHeader(quorum); err != nil {
-			return o, err
+			return err
 		}
 	}
 	if producer.Type == 0 && sequence.Type == 0 {
-		return o, nil
+		return nil
 	}
 	o.MinQuorum = k.Stronger(o.MinQuorum, replicate.QuorumMajority)
 	o.Producer, o.Sequence, err = parseProducer(producer, sequence)
 	if checksum.Type != 0 && IsLinkProducer(o.Producer) {
 		o.Checksum, err = parseChecksum(checksum, o.Sequence)
 	}
-	return o, err
+	return err
 }
 
 // firstField returns its first argument if that field is set, and otherwise its second. So if a

@@ -12,10 +12,10 @@ import (
 func TestAnAcceptedQuorumAboveTheReplicasCountsAsAll(t *testing.T) {
 	k := NewAckQuorums(1, "majority").Accepting(3)
 	header := func(n int32) []byte { return (&amqp.Properties{Headers: amqp.Table{AckQuorumKey: n}}).Append(nil) }
-	if o, err := k.ParseHeaders(header(2)); o.MinQuorum != atAll || err != nil {
+	if o, err := optionsOf(k, header(2)); o.MinQuorum != atAll || err != nil {
 		t.Errorf("the header 2 gives the quorum %d, %v; want all", o.MinQuorum, err)
 	}
-	if _, err := k.ParseHeaders(header(4)); err == nil {
+	if _, err := optionsOf(k, header(4)); err == nil {
 		t.Error("the header 4 is accepted, want only numbers up to 3")
 	}
 }
@@ -35,7 +35,7 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 	} {
 		p := amqp.Properties{ContentType: "text", Headers: amqp.Table{"a": "b", AckQuorumKey: r.value}}
 		raw := p.Append(nil)
-		o, err := k.ParseHeaders(raw)
+		o, err := optionsOf(k, raw)
 		if r.text != "" {
 			if err == nil || !strings.Contains(err.Error(), r.text) {
 				t.Errorf("header %v: got error %v, want %q", r.value, err, r.text)
@@ -45,12 +45,12 @@ func TestParseHeadersReadsTheAckQuorum(t *testing.T) {
 		if q := o.MinQuorum; q != r.want || err != nil {
 			t.Errorf("header %v: got quorum %d, error %v; want %d", r.value, q, err, r.want)
 		}
-		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
+		if n := testing.AllocsPerRun(10, func() { _, _ = optionsOf(k, raw) }); n > 0 {
 			t.Errorf("header %v: got %v allocations, want none", r.value, n)
 		}
 	}
 	for _, p := range []amqp.Properties{{}, {Headers: amqp.Table{"other": "all"}}} {
-		if o, err := k.ParseHeaders(p.Append(nil)); o.MinQuorum != atLeader || o.Sequence != 0 || err != nil {
+		if o, err := optionsOf(k, p.Append(nil)); o.MinQuorum != atLeader || o.Sequence != 0 || err != nil {
 			t.Errorf("properties %+v: got %+v, %v; want the default options", p, o, err)
 		}
 	}
@@ -80,7 +80,7 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 		{amqp.Table{producerKey: link, sequenceKey: int64(0), entry.ChecksumHeader: int64(1)}, invalidSequence},
 	} {
 		p := amqp.Properties{Headers: r.headers}
-		_, err := k.ParseHeaders(p.Append(nil))
+		_, err := optionsOf(k, p.Append(nil))
 		if e, ok := err.(*amqp.Error); !ok || e.Code != 406 || !strings.Contains(e.Text, r.text) {
 			t.Errorf("headers %v: got error %v, want 406 with %q", r.headers, err, r.text)
 		}
@@ -89,11 +89,16 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 	for _, sequence := range []any{int64(7), int32(7), int16(7), uint8(7), int8(7)} {
 		p := amqp.Properties{Headers: amqp.Table{"a": "b", producerKey: name, sequenceKey: sequence}}
 		raw := p.Append(nil)
-		if o, err := k.ParseHeaders(raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atMajority || err != nil {
+		if o, err := optionsOf(k, raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atMajority || err != nil {
 			t.Errorf("sequence of type %T: got %+v, %v; want the producer's name, sequence 7 and the quorum 'majority'", sequence, o, err)
 		}
-		if n := testing.AllocsPerRun(10, func() { _, _ = k.ParseHeaders(raw) }); n > 0 {
+		if n := testing.AllocsPerRun(10, func() { _, _ = optionsOf(k, raw) }); n > 0 {
 			t.Errorf("sequence of type %T: got %v allocations, want none", sequence, n)
 		}
 	}
+}
+
+func optionsOf(k AckQuorums, properties amqp.RawProperties) (o PublishOptions, err error) {
+	err = k.ParseHeaders(properties, &o)
+	return o, err
 }
