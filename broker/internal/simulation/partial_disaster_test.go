@@ -287,6 +287,21 @@ func removeTree(system files.System, path string) (err error) {
 	return errors.Join(err, system.Remove(path))
 }
 
+func TestASwitchGoesOnWithAStandbyThatHasLostItsDisk(t *testing.T) {
+	eachSiteSeed(t, 1, func(t *testing.T, seed uint64) {
+		playDisaster(t, seed, 1, func(d *disaster) []func() error {
+			o := &rescue{disaster: d, serving: d.standby[0]}
+			startEmpty := func() error {
+				o.serving.insertDisk()
+				o.serving.removed.Store(false)
+				o.serving.switchOn()
+				return d.await("the empty standby to serve", func() error { return d.readiness(o.serving) })
+			}
+			return []func() error{d.beginSwitch, d.loseStandbyAtOnce, startEmpty, d.awaitSwitch, o.checkOneSite, o.judge}
+		})
+	})
+}
+
 func TestASwitchThatHasLostItsNewSiteForGoodNamesTheWayOut(t *testing.T) {
 	playQuietSites(t, 1, func(d *disaster) []func() error {
 		return []func() error{d.beginSwitch, d.loseNewLeader, d.checkStuckSwitch}

@@ -200,6 +200,10 @@ func (s *sites) switchSites() error {
 	if err := s.beginSwitch(); err != nil {
 		return err
 	}
+	return s.awaitSwitch()
+}
+
+func (s *sites) awaitSwitch() error {
 	s.swapRoles()
 	return s.await("the switch to end", func() error {
 		v, err := s.status(s.active[0])

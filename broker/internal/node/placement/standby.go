@@ -55,16 +55,19 @@ func (m *Layout) DistantIDs(raft replicate.Members) []uint64 {
 }
 
 // JoinStandby is like Join, for a standby. If a standby of that name has lost its data, the new one replaces it
-// at once. That is safe, because no vote and no confirm relies on a standby's data.
+// at once. That is safe, because no vote and no confirm relies on a standby's data. The new one also takes the
+// old one's part in a planned switch, which would otherwise end without it.
 func JoinStandby(m *memberlist.Members, name, address string, identity uint64) (*memberlist.Members, error) {
 	before := *m
 	before.Brokers = slices.Clone(m.Brokers)
+	switches := false
 	if b := before.Named(name); b != nil && b.State == memberlist.Standby && b.RaftID() != JoinedID(identity) {
-		b.State = memberlist.Removed
+		b.State, switches = memberlist.Removed, b.Switches
 	}
 	next, err := Join(&before, name, address, identity)
 	if next != nil {
-		next.Named(name).State = memberlist.Standby
+		b := next.Named(name)
+		b.State, b.Switches = memberlist.Standby, switches
 		next.Groups[0] = m.Groups[0] // Join has added the broker to the topology's placement. Undo that: a standby has no vote.
 	}
 	return next, err
