@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -60,7 +61,9 @@ func switchSites(c *cli.Context) error {
 	if err := requireConsent(c, "All clients must reconnect to the other site.\nSwitch the sites? [y/N] "); err != nil {
 		return err
 	}
-	o := clusterChange{path: "switch", body: struct{}{}, what: "the sites are switching", left: leftToSwitch}
+	former := formerSite(&now)
+	left := func(v *apitypes.Cluster) (string, error) { return leftToSwitch(v, former) }
+	o := clusterChange{path: "switch", body: struct{}{}, what: "the sites are switching", left: left}
 	v, err := o.do(c)
 	if err != nil {
 		return err
@@ -69,10 +72,30 @@ func switchSites(c *cli.Context) error {
 	return ui.Report(c, v.Sites, "the active site is now %s", strings.Join(active, ", "))
 }
 
+// formerSite returns the brokers that a switch makes standbys. The switch may be under way already.
+func formerSite(v *apitypes.Cluster) []string {
+	return brokersWhere(v, func(b *apitypes.Broker) bool {
+		return !isStandby(b) && (len(v.Switching) == 0 || slices.Contains(v.Switching, b.Name))
+	})
+}
+
+// calledOff is the error of a switch after which the former site's brokers are still active.
+type calledOff []string
+
+func (active calledOff) Error() string {
+	return "the switch is called off: the active site is still " + strings.Join(active, ", ")
+}
+
+func (calledOff) Unwrap() error { return errOvertaken }
+
 // leftToSwitch also waits for the new standbys, so that the cluster is ready for the next disaster, or switch.
-func leftToSwitch(v *apitypes.Cluster) (string, error) {
+func leftToSwitch(v *apitypes.Cluster, former []string) (string, error) {
 	if len(v.Switching) > 0 {
 		return "these have yet to change their role: " + strings.Join(v.Switching, ", "), nil
+	}
+	stays := func(b *apitypes.Broker) bool { return !isStandby(b) && !b.Leaves && slices.Contains(former, b.Name) }
+	if active := brokersWhere(v, stays); len(active) > 0 {
+		return "", exit.Errorf(exit.Refused, "", "%w", calledOff(active))
 	}
 	if len(v.Standbys) == 0 {
 		return "", exit.Errorf(exit.Refused, "", "the cluster has no standby any more: %w", errOvertaken)

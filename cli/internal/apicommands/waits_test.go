@@ -102,3 +102,15 @@ func TestASwitchNamesAStandbyThatWasLostBeforeItJoined(t *testing.T) {
 		t.Errorf("the advice is %q, want only the removal", got)
 	}
 }
+
+func TestASwitchFailsIfTheFormerSiteStaysActive(t *testing.T) {
+	v := threeBrokers("active")
+	v.Standbys = []apitypes.Standby{{Name: "s1", Running: true, Lag: new(0.1)}}
+	_, err := leftToSwitch(&v, formerSite(&v))
+	if want := "the switch is called off: the active site is still b1, b2, b3"; err == nil || err.Error() != want {
+		t.Errorf("got the error %v, want %q", err, want)
+	}
+	if left, err := leftToSwitch(&v, []string{"s1"}); left != "" || err != nil {
+		t.Errorf("a switch from s1 has %q left, and the error %v, want it done", left, err)
+	}
+}
