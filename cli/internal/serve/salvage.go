@@ -37,15 +37,25 @@ because of the promotion.
 Examples:
    mirrormq salvage --data /mnt/b1 --data /mnt/b2 --url admin:secret@standby1 rest.backup
    mirrormq restore --append --url admin:secret@standby1 rest.backup`,
-		Flags:  api.Flags(&cli.StringSliceFlag{Name: "data", Usage: "a stopped broker's data directory `DIR`; may be repeated"}),
+		Flags: api.Flags(
+			&cli.StringSliceFlag{Name: "data", Usage: "a stopped broker's data directory `DIR`; may be repeated"},
+			&cli.StringSliceFlag{Name: "name", Usage: "the broker's `NAME`, if its data directory doesn't record it; one for each --data"},
+		),
 		Action: cmdline.WithArgument("a file for the backup", salvage),
 	}
 }
 
 func salvage(c *cli.Context, path string) error {
 	var survivors []*broker.Survivor
-	for _, data := range c.StringSlice("data") {
-		s, err := openSurvivor(broker.ReadSurvivor, data, "")
+	directories, names := c.StringSlice("data"), c.StringSlice("name")
+	if len(names) == 0 {
+		names = make([]string, len(directories))
+	}
+	if len(names) != len(directories) {
+		return exit.Usagef("give one --name for each --data, in the same order")
+	}
+	for i, data := range directories {
+		s, err := openSurvivor(broker.ReadSurvivor, data, names[i])
 		if err != nil {
 			return err
 		}
@@ -74,8 +84,10 @@ func salvage(c *cli.Context, path string) error {
 	for _, stream := range found.Streams {
 		ui.Say(c, "the stream %s has the last messages of its original, with their offsets", ui.VisibleCell(stream))
 	}
-	ui.Say(c, "The backup has no bindings and no retained messages. Messages that have changed their queue or group since %s will come twice.",
-		takeover.CompleteUpTo.Local().Format(time.DateTime))
+	ui.Say(c, "The backup has no bindings and no retained messages.")
+	if since := takeover.CompleteUpTo; !since.IsZero() { // Nothing has crossed from a cluster that is newer than the promotion.
+		ui.Say(c, "Messages that have changed their queue or group since %s will come twice.", since.Local().Format(time.DateTime))
+	}
 	return ui.Report(c, found, "%s: %s in %s; add them once, with mirrormq restore --append", path, ui.Plural(found.Messages, "message"), ui.Plural(found.Queues, "queue"))
 }
 

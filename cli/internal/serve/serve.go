@@ -165,14 +165,15 @@ func startError(err error) error {
 	return &exit.Error{Code: code, Err: err, Hint: hint}
 }
 
-const rejoinHint = "the other brokers have this broker's messages; to join again: empty the data directory, and run mirrormq serve --join"
+const rejoinHint = "the other brokers have this broker's messages. Empty the data directory, and run mirrormq serve --join; add --standby if it was a standby"
 
 func startAdvice(err error) (code int, hint string) {
 	switch {
 	case errors.Is(err, broker.ErrRemoved):
 		return exit.Usage, rejoinHint
 	case errors.As(err, new(broker.Superseded)):
-		return exit.Refused, "save those messages with mirrormq salvage --data DIR FILE. Then empty the data directory, and run mirrormq serve --standby --join"
+		return exit.Refused, "if it has had clients, save those messages with mirrormq salvage --data DIR FILE. " +
+			"Then empty the data directory, and run mirrormq serve --standby --join. An unrelated cluster needs another secret"
 	case errors.Is(err, broker.ErrLost):
 		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory; add --standby if they are at another site"
 	case errors.Is(err, broker.ErrDefinitions):

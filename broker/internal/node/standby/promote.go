@@ -27,7 +27,7 @@ type Superseded struct{ *entry.Takeover }
 
 func (e Superseded) Error() string {
 	if len(e.Cut.Positions) == 0 { // This broker's cluster is newer than the promotion.
-		return fmt.Sprintf("the standby %s was promoted at %s in place of a cluster at this broker's address, so this broker serves no more: all that it has confirmed is only here",
+		return fmt.Sprintf("the standby %s was promoted at %s in place of a cluster at this broker's address, so this broker serves no more: any messages that it has confirmed are only here",
 			e.Broker, e.At.Format(time.RFC3339))
 	}
 	return fmt.Sprintf("the standby %s was promoted at %s, so this site serves no more: messages that it has confirmed since %s may be only here",
