@@ -29,9 +29,9 @@ if (process.argv[2] === "test") {
     format: "iife",
     target: "es2022",
     charset: "utf8",
-    // Calls of h are shorter than those of the automatic runtime, which tsconfig.json selects for the type check.
+    // These calls are shorter than those of the automatic runtime, which tsconfig.json selects for the type check.
     tsconfigRaw: { compilerOptions: { alwaysStrict: true } },
-    jsxFactory: "h",
+    jsxFactory: "jsxElement",
     jsxFragment: "Fragment",
     inject: ["src/jsx.ts"],
     legalComments: "none", // The licences are in licenses.txt.

@@ -204,6 +204,20 @@ async function renameTheCluster({ page, ask, go }: Scene): Promise<void> {
   assert.deepEqual(await ask("GET", "cluster-name"), { name: hostile("cluster") });
 }
 
+async function seeWhoHoldsAMessage({ page, ask, go, brokers }: Scene): Promise<void> {
+  await ask("PUT", "queues/%2F/held", { durable: true });
+  const message = { properties: {}, routing_key: "held", payload: "x", payload_encoding: "string" };
+  await ask("POST", "exchanges/%2F/amq.default/publish", message);
+  const url = `amqp://${brokers[1]?.amqp}`;
+  const consumer = spawn(binary, ["consume", "held", "--follow", "--requeue", "--url", url], { stdio: "ignore" });
+  try {
+    await go("queues/%2F/held");
+    await page.getByRole("table", { name: "Unacknowledged messages" }).getByRole("link").waitFor();
+  } finally {
+    consumer.kill("SIGKILL");
+  }
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -304,6 +318,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "the list of queues has their types and leaders": seeTypeAndLeader,
     "a user gets a permission in the user's own view": permitAUser,
     "a limit is set": setALimit,
+    "a queue shows who holds its unacknowledged messages": seeWhoHoldsAMessage,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,
