@@ -218,6 +218,18 @@ async function seeWhoHoldsAMessage({ page, ask, go, brokers }: Scene): Promise<v
   }
 }
 
+async function changeAChangedUser({ page, ask, go, brokers }: Scene): Promise<void> {
+  await ask("PUT", "users/rotated", { password: "old", tags: "administrator" });
+  await go("users/rotated");
+  await page.getByLabel("Change rotated").click();
+  await ask("PUT", "users/rotated", { password: "new", tags: "management" });
+  await page.getByLabel("Maximum connections").fill("5");
+  await page.getByRole("button", { name: "Change the user" }).click();
+  await page.getByText("5 connections").waitFor();
+  const { tags } = await api<{ tags: string[] }>("GET", "whoami", undefined, "rotated:new", brokers[0]?.origin);
+  assert.deepEqual(tags, ["management"]);
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -319,6 +331,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "a user gets a permission in the user's own view": permitAUser,
     "a limit is set": setALimit,
     "a queue shows who holds its unacknowledged messages": seeWhoHoldsAMessage,
+    "a user's form keeps a password and a tag that have changed meanwhile": changeAChangedUser,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,

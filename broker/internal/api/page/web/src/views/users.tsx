@@ -168,11 +168,14 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
         close={close}
         done={`User “${name}” is saved.`}
         action={async () => {
+          const path = at`users/${name}`;
+          if (!user.name) await mustBeNew(path, `a user “${name}”`);
+          // The user may have changed, or may have been deleted, since the list was loaded.
+          const now = user.name ? await call<Account>("GET", path) : user;
           const credentials = password
             ? { password }
-            : { password_hash: user.password_hash ?? "", hashing_algorithm: user.hashing_algorithm };
-          if (!user.name) await mustBeNew(at`users/${name}`, `a user “${name}”`);
-          await call("PUT", at`users/${name}`, { tags: tag, ...credentials });
+            : { password_hash: now.password_hash ?? "", hashing_algorithm: now.hashing_algorithm };
+          await call("PUT", path, { tags: tag === user.tags?.join(",") ? now.tags : tag, ...credentials });
           await limits.save(name);
           done();
         }}
