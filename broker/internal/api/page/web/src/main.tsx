@@ -184,6 +184,13 @@ function Root() {
     document.title = [here.split("/").at(-1), "MirrorMQ"].filter(Boolean).join(" – ");
     scrollTo(0, 0);
     main.current?.focus({ preventScroll: true }); // Screen readers continue from here.
+    // Permissions change, as when the user creates a virtual host. The view's own requests report a failure.
+    if (rights) {
+      loadRights().then(
+        (now) => setRights((before) => before && now),
+        () => {},
+      );
+    }
   }, [here]);
   const app = useMemo<App | undefined>(
     () =>

@@ -230,6 +230,16 @@ async function changeAChangedUser({ page, ask, go, brokers }: Scene): Promise<vo
   assert.deepEqual(tags, ["management"]);
 }
 
+async function useANewVhost({ page, go }: Scene): Promise<void> {
+  await go("vhosts");
+  await page.getByRole("button", { name: "New virtual host" }).click();
+  await page.getByRole("dialog").getByLabel("Name").fill("fresh");
+  await page.getByRole("button", { name: "Create the virtual host" }).click();
+  await page.getByRole("link", { name: "fresh" }).waitFor();
+  await go("exchanges/fresh/amq.topic");
+  await page.getByRole("button", { name: "New binding" }).waitFor();
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -332,6 +342,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "a limit is set": setALimit,
     "a queue shows who holds its unacknowledged messages": seeWhoHoldsAMessage,
     "a user's form keeps a password and a tag that have changed meanwhile": changeAChangedUser,
+    "a new virtual host can be used without a reload": useANewVhost,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,
