@@ -5,6 +5,8 @@ import { link } from "./route";
 /** ownPath returns the path of the view that shows what RabbitMQ shows at a path. */
 export function ownPath(path: string[]): string[] {
   const [first = "queues", ...rest] = path;
+  // Without a name, the API would answer the view of one object with a list.
+  if (["queues", "exchanges"].includes(first) && !rest[1]) return [first];
   if (["shovels", "dynamic-shovels", "federation", "federation-upstreams"].includes(first)) return ["links", ...rest];
   if (first === "nodes") return ["cluster", ...rest];
   // These paths also name a virtual host or a node, which the views here don't need.

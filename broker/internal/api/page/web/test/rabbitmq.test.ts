@@ -240,6 +240,14 @@ async function useANewVhost({ page, go }: Scene): Promise<void> {
   await page.getByRole("button", { name: "New binding" }).waitFor();
 }
 
+async function openACutAddress({ page, go }: Scene): Promise<void> {
+  const lists = { "queues/": "Queues", "queues/%2F": "Queues", "exchanges/%2F/": "Exchanges" };
+  for (const [address, name] of Object.entries(lists)) {
+    await go(address);
+    await page.getByRole("table", { name }).waitFor();
+  }
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -343,6 +351,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "a queue shows who holds its unacknowledged messages": seeWhoHoldsAMessage,
     "a user's form keeps a password and a tag that have changed meanwhile": changeAChangedUser,
     "a new virtual host can be used without a reload": useANewVhost,
+    "an address that lacks the name leads to the list": openACutAddress,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,
