@@ -102,6 +102,9 @@ async function bindAndUnbind({ page, ask, go }: Scene): Promise<void> {
   const key = hostile("key~");
   await go(queuePath);
   await page.getByRole("button", { name: "New binding" }).click();
+  await dialog.getByLabel("From exchange").fill("typo");
+  await dialog.getByRole("button", { name: "Bind" }).click();
+  await dialog.getByText("There is no exchange “typo”.").waitFor();
   await dialog.getByLabel("From exchange").fill(names.topic);
   await dialog.getByLabel("Routing key").fill(key);
   await dialog.getByRole("button", { name: "Bind" }).click();

@@ -1,5 +1,5 @@
 import { useId, useState } from "preact/hooks";
-import { at, call } from "../api";
+import { at, call, type Failure } from "../api";
 import { useApp } from "../app";
 import { Choice, Dialog, Failed, Field, Form, useAction } from "../form";
 import { plural } from "../format";
@@ -94,6 +94,9 @@ export function Bind({
   const typed = usePoll<ExchangeInfo>(queue && other ? at`exchanges/${vhost}/${other}` : undefined, 60_000).data;
   const source = exchange ?? (typed?.name === other ? typed : undefined);
   const type = source && routesAs(source);
+  const explain = (e: Failure): never => {
+    throw e.status === 404 ? new Error(`There is no exchange “${from}”.`) : e;
+  };
   const weighs = type === "x-consistent-hash";
   return (
     <Dialog title={exchange ? `Bind to exchange “${name}”` : `Bind queue “${name}”`} close={close}>
@@ -103,7 +106,10 @@ export function Bind({
         done={`Bound “${to}”.`}
         action={async () => {
           // A headers exchange would match every message if the form was sent before it could ask for the headers.
-          if (!source && routesAs(await call("GET", at`exchanges/${vhost}/${from}`)) === "headers") {
+          if (
+            !source &&
+            routesAs(await call<ExchangeInfo>("GET", at`exchanges/${vhost}/${from}`).catch(explain)) === "headers"
+          ) {
             throw new Error("This exchange routes by headers. Check them, and bind again.");
           }
           const body = { routing_key: key, arguments: type === "headers" ? draft.table() : {} };
