@@ -251,6 +251,21 @@ async function openACutAddress({ page, go }: Scene): Promise<void> {
   }
 }
 
+async function copyAVhost({ page, ask, go }: Scene): Promise<void> {
+  await ask("PUT", "vhosts/original", {});
+  await ask("PUT", "vhosts/copy", {});
+  await ask("PUT", `queues/original/${inPath.queue}`, { durable: true });
+  await go("definitions");
+  await page.getByLabel("Virtual host").selectOption("original");
+  const download = page.waitForEvent("download");
+  await page.getByText("Download definitions").click();
+  await page.getByLabel("File with definitions").setInputFiles(await (await download).path());
+  await page.getByLabel("Virtual host").selectOption("copy");
+  await page.getByRole("button", { name: "Import" }).click();
+  await page.getByText(/^All of .* is there/).waitFor();
+  assert.deepEqual(await ask("GET", "queues/copy?columns=name"), [{ name: names.queue }]);
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -355,6 +370,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "a user's form keeps a password and a tag that have changed meanwhile": changeAChangedUser,
     "a new virtual host can be used without a reload": useANewVhost,
     "an address that lacks the name leads to the list": openACutAddress,
+    "the definitions of one virtual host are exported and imported": copyAVhost,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,
