@@ -5,7 +5,7 @@ import { Choice, Failed, Field, useAction } from "../form";
 import { size } from "../format";
 import { usePoll } from "../poll";
 import type { Vhost } from "../types";
-import { Section } from "../ui";
+import { Loaded, Section } from "../ui";
 
 /** Definitions exports and imports the definitions of the cluster or of one virtual host: everything except messages. */
 export function Definitions() {
@@ -79,15 +79,15 @@ export function Definitions() {
 
 export function ClusterName() {
   const { tell } = useApp();
-  const { data } = usePoll<{ name: string }>("cluster-name", 60_000);
+  const stored = usePoll<{ name: string }>("cluster-name", 60_000);
   const [typed, type] = useState<string>();
   const { busy, failure, run } = useAction();
-  const name = typed ?? data?.name ?? "";
+  const name = typed ?? stored.data?.name ?? "";
   const rename = async () => {
     await call("PUT", "cluster-name", { name });
     tell(`The cluster is called “${name}”.`);
   };
-  return (
+  const form = (
     <form
       class="card"
       onSubmit={(e) => {
@@ -104,4 +104,5 @@ export function ClusterName() {
       <Failed why={failure} />
     </form>
   );
+  return <Loaded poll={stored}>{() => form}</Loaded>;
 }
