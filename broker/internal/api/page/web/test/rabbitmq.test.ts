@@ -266,6 +266,19 @@ async function copyAVhost({ page, ask, go }: Scene): Promise<void> {
   assert.deepEqual(await ask("GET", "queues/copy?columns=name"), [{ name: names.queue }]);
 }
 
+async function declareAnInternalExchange({ page, go }: Scene): Promise<void> {
+  await go("exchanges");
+  await page.getByRole("button", { name: "New exchange" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Name", { exact: true }).fill("inner");
+  for (const label of ["Auto-delete", "Internal"]) await dialog.getByLabel(label).check();
+  await dialog.getByRole("button", { name: "Create the exchange" }).click();
+  await dialog.waitFor({ state: "detached" });
+  await go("exchanges/%2F/inner");
+  for (const text of ["internal", "while it has bindings"]) await page.getByText(text, { exact: true }).waitFor();
+  assert.equal(await page.getByRole("button", { name: "Publish" }).count(), 0, "an internal exchange takes no publish");
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -371,6 +384,7 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "a new virtual host can be used without a reload": useANewVhost,
     "an address that lacks the name leads to the list": openACutAddress,
     "the definitions of one virtual host are exported and imported": copyAVhost,
+    "an internal auto-delete exchange is declared, and shown as such": declareAnInternalExchange,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,

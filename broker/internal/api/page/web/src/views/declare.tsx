@@ -85,10 +85,13 @@ export function NewExchange({ close, done }: { close: () => void; done: () => vo
   const [name, setName] = useState("");
   const [type, setType] = useState("topic");
   const [durable, setDurable] = useState(true);
+  const [autoDelete, setAutoDelete] = useState(false);
+  const [internal, setInternal] = useState(false);
   const draft = useDraft(argumentsOf(useCatalogue(), "exchange", type));
   const make = async () => {
     await mustBeNew(at`exchanges/${vhost}/${name}`, `an exchange “${name}”`);
-    await call("PUT", at`exchanges/${vhost}/${name}`, { type, durable, arguments: draft.table() });
+    const body = { type, durable, auto_delete: autoDelete, internal, arguments: draft.table() };
+    await call("PUT", at`exchanges/${vhost}/${name}`, body);
     done();
   };
   return (
@@ -108,7 +111,11 @@ export function NewExchange({ close, done }: { close: () => void; done: () => vo
           add="Add an argument"
           vhost={vhost}
         />
-        <Check label="Durable" value={durable} set={setDurable} />
+        <div class="bar">
+          <Check label="Durable" value={durable} set={setDurable} />
+          <Check label="Auto-delete" value={autoDelete} set={setAutoDelete} />
+          <Check label="Internal" value={internal} set={setInternal} />
+        </div>
       </Form>
     </Dialog>
   );

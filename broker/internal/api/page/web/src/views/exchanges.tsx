@@ -19,6 +19,9 @@ import { Publish } from "./publish";
 /** pathOf returns an exchange's name for API paths, where the default exchange is amq.default. */
 const pathOf = (name: string) => name || "amq.default";
 
+const lasts = (x: ExchangeInfo) =>
+  x.auto_delete ? "while it has bindings" : x.durable ? "until deleted" : "until all brokers stop";
+
 const columns: Column<ExchangeInfo>[] = [
   {
     title: "Exchange",
@@ -48,7 +51,7 @@ const columns: Column<ExchangeInfo>[] = [
   {
     title: "Lasts",
     wide: true,
-    cell: (x) => (x.auto_delete ? "while it has bindings" : x.durable ? "until deleted" : "until all brokers stop"),
+    cell: lasts,
   },
   { title: "Policy", wide: true, cell: (x) => x.policy ?? <span class="muted">–</span> },
 ];
@@ -106,8 +109,9 @@ export function Exchange({ route: { path } }: { route: Route }) {
                   {exchangeName(x.name)} {x.vhost !== "/" && <small class="muted">in {x.vhost}</small>}
                 </h1>
                 <Badge>{x.type}</Badge>
+                {x.internal && <Badge>internal</Badge>}
                 <div class="tools">
-                  {!isDefault && rights.may("write", vhost, at_) && (
+                  {!isDefault && !x.internal && rights.may("write", vhost, at_) && (
                     <button type="button" onClick={() => open("publish")}>
                       Publish
                     </button>
@@ -162,6 +166,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
               <Section title="About">
                 <List
                   items={[
+                    ["Lasts", lasts(x)],
                     ["Policy", x.policy && <a href={link(["policies", vhost, x.policy])}>{x.policy}</a>],
                     ["Arguments", <Described key="a" table={x.arguments} />],
                   ]}
