@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -261,12 +262,9 @@ func (r *Routes) Receive(now time.Time, from string, m elect.Message) {
 // even before B reports that it misses A.
 // REQUIRES: mu held.
 func (r *Routes) countMissed(now time.Time) {
+	r.dropOldReports(now)
 	counts := make(map[string]int)
-	for route, heard := range r.mu.routes {
-		if now.Sub(heard.at) > missedLifetime || (!heard.directly && r.missedByAll(route.by)) {
-			delete(r.mu.routes, route)
-			continue
-		}
+	for route := range r.mu.routes {
 		counts[route.missed]++
 		if !r.isReported(route.reversed()) && r.isEstablished(now, route.missed) {
 			counts[route.by]++
@@ -275,6 +273,21 @@ func (r *Routes) countMissed(now time.Time) {
 	r.mu.counts = nil
 	if len(counts) > 0 {
 		r.mu.counts = counts
+	}
+}
+
+// dropOldReports drops the expired reports, and then the stale ones. Whether a report is stale depends on the others, so
+// all are judged before any is dropped. REQUIRES: mu held.
+func (r *Routes) dropOldReports(now time.Time) {
+	maps.DeleteFunc(r.mu.routes, func(_ brokenRoute, heard heardOf) bool { return now.Sub(heard.at) > missedLifetime })
+	var stale []brokenRoute
+	for route, heard := range r.mu.routes {
+		if !heard.directly && r.missedByAll(route.by) {
+			stale = append(stale, route)
+		}
+	}
+	for _, route := range stale {
+		delete(r.mu.routes, route)
 	}
 }
 
