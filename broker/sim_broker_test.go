@@ -74,6 +74,7 @@ type simProcess struct {
 
 	paused, stopping, ready, dead bool
 	since, went                   time.Duration // start and end of the process's last pause
+	pausedFor                     time.Duration // the sum of its pauses that have ended
 	confirmed, delivered          time.Duration // when the process's clients last got a confirm and a delivery
 	stalled                       []func()      // events deferred until the pause ends
 	unsent                        []func()      // sends deferred until the pause ends; they run before the deferred events

@@ -187,6 +187,7 @@ func (p *simProcess) resume(d time.Duration) {
 	}
 	p.s.tell("resume %s", p.of.name)
 	p.paused, p.went = false, p.s.now
+	p.pausedFor += d
 	p.of.disturbed = p.s.now
 	stalled, unsent := p.stalled, p.unsent
 	p.stalled, p.unsent = nil, nil

@@ -148,9 +148,21 @@ func (t *simTimeouts) hold(d simDelivery, work time.Duration, settle func()) {
 		}
 	})
 	latest := timeout + max(timeout/10, 100*time.Millisecond) // docs/reference/queue-rules.md promises this.
-	p.later(latest+time.Microsecond, func() {
-		if slices.Contains(t.held, h) && !h.noticed && !t.ch.closed {
-			s.fatalf("%s has held %d/%d since %v, want a timeout within %v", t.ch, d.Queue, d.Message, h.written, latest)
+	t.demandTimeout(h, latest+time.Microsecond)
+}
+
+// demandTimeout fails the run if a delivery is still held unnoticed after the given time. Pauses of the process don't
+// count, because no broker checks anything while it stands still.
+func (t *simTimeouts) demandTimeout(h *simHeld, after time.Duration) {
+	p := t.ch.p
+	pausedBefore := p.pausedFor
+	p.later(after, func() {
+		switch paused := p.pausedFor - pausedBefore; {
+		case !slices.Contains(t.held, h) || h.noticed || t.ch.closed:
+		case paused > 0:
+			t.demandTimeout(h, paused)
+		default:
+			p.s.fatalf("%s has held %d/%d since %v, want a timeout by now", t.ch, h.Queue, h.Message, h.written)
 		}
 	})
 }
