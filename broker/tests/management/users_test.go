@@ -1,7 +1,11 @@
 package management
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -158,4 +162,20 @@ func TestGuestCanBeReplaced(t *testing.T) {
 		t.Errorf("the permissions are %s, want none", got)
 	}
 	bt.Request(t, b, "root:toor", "GET", "queues/%2f", "", 200)
+}
+
+// RabbitMQ takes the first 4 bytes of a hash as its salt. An import of any other hash locks the user out there.
+func TestRabbitMQCanCheckGuestsExportedPassword(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t)
+	var exported struct {
+		Users []struct {
+			Hash []byte `json:"password_hash"`
+		}
+	}
+	bt.Must(t, json.Unmarshal([]byte(bt.Request(t, b, bt.Guest, "GET", "definitions", "", 200)), &exported))
+	hash := exported.Users[0].Hash
+	if want := sha256.Sum256(slices.Concat(hash[:4], []byte("guest"))); !bytes.Equal(hash[4:], want[:]) {
+		t.Errorf("guest's hash is %x, want a salt of 4 bytes, followed by %x", hash, want)
+	}
 }

@@ -1,6 +1,10 @@
 package users
 
-import "github.com/mirrormq/mirrormq/internal/base"
+import (
+	"bytes"
+
+	"github.com/mirrormq/mirrormq/internal/base"
+)
 
 // Guest is the user with which every cluster begins. By default it can log in from loopback
 // only, whatever its password.
@@ -14,10 +18,33 @@ const (
 	guestSalt = "mirrormq"
 )
 
+// RabbitMQ can check a hash only if its salt has 4 bytes, and guestSalt is longer. So the API and definitions show the
+// hash with which guest begins as another one of the same password.
+var (
+	storedGuestHash   = HashPassword([]byte(guestSalt), guestPassword)
+	exportedGuestHash = HashPassword([]byte(guestSalt[:4]), guestPassword)
+)
+
+// ExportedHash returns a stored password hash as the API shows it.
+func ExportedHash(stored []byte) []byte {
+	if bytes.Equal(stored, storedGuestHash) {
+		return exportedGuestHash
+	}
+	return stored
+}
+
+// StoredHash is the reverse of ExportedHash, so that writing a user back changes nothing.
+func StoredHash(exported []byte) []byte {
+	if bytes.Equal(exported, exportedGuestHash) {
+		return storedGuestHash
+	}
+	return exported
+}
+
 // AddGuest adds the user guest as an administrator, with the well-known password and full permissions in a vhost.
 func (s *State) AddGuest(vhost string) {
 	base.Put(&s.users, Guest, &user{
-		User:        User{Name: Guest, PasswordHash: HashPassword([]byte(guestSalt), guestPassword), Tags: []string{Administrator}},
+		User:        User{Name: Guest, PasswordHash: storedGuestHash, Tags: []string{Administrator}},
 		permissions: map[string]*permission{vhost: everything(Guest, vhost)},
 	})
 }

@@ -37,7 +37,7 @@ var hashings = map[string]users.Hashing{"sha256": users.SHA256, "sha512": users.
 
 func newUserView(state *topology.State, u *users.User) apitypes.User {
 	v := apitypes.User{
-		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(u.PasswordHash), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
+		Name: u.Name, Hash: base64.StdEncoding.EncodeToString(users.ExportedHash(u.PasswordHash)), Algorithm: hashingAlgorithm + cmp.Or(string(u.Hashing), "sha256"),
 		Tags: notNil(u.Tags), Limits: apitypes.Limits{}, // An empty map prints as {}, not null.
 	}
 	maps.Copy(v.Limits, state.Limits().Of(topology.LimitOf{User: true, Name: u.Name}))
@@ -106,6 +106,7 @@ func (u *userRequest) user(name string) (user definitions.User, problem string) 
 		if user.PasswordHash, err = base64.StdEncoding.DecodeString(*u.Hash); err != nil {
 			return user, "not_base64"
 		}
+		user.PasswordHash = users.StoredHash(user.PasswordHash)
 		if u.Algorithm == "" && len(user.PasswordHash) == saltedMD5 { // RabbitMQ before 3.6 exported no algorithm.
 			u.Algorithm = hashingAlgorithm + "md5"
 		}
