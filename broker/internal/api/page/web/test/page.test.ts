@@ -256,7 +256,7 @@ test("links that are down say why, and can be started, restarted and deleted", o
     await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
     await closed(page);
   }
-  await page.getByText("There are no links.").waitFor();
+  await page.getByText("No links to show.").waitFor();
 });
 
 test("a form creates and changes links, and keeps their secrets and other keys", options, async () => {
@@ -294,6 +294,25 @@ test("a form creates and changes links, and keeps their secrets and other keys",
   await click("Change the shovel");
   await closed(page);
   assert.deepEqual(await stored("shovel/%2F/formed"), { ...ends, "src-queue": "form.from", "src-prefetch-count": 9 });
+  for (const limit of [5, "queue-length"]) {
+    await api(
+      "PUT",
+      "parameters/shovel/%2F/formed",
+      { value: { ...ends, "src-queue": "form.from" } },
+      "linker:hunter2",
+    );
+    await page.reload();
+    await click("Change formed");
+    await field("Ack mode").fill("on-publish");
+    await field("Delete after").fill(String(limit));
+    const sent = page.waitForRequest((request) => request.method() === "PUT");
+    await click("Change the shovel");
+    await closed(page);
+    // The shovel may already have deleted itself, so the request tells what was stored.
+    const value = { ...ends, "src-queue": "form.from", "ack-mode": "on-publish", "src-delete-after": limit };
+    assert.deepEqual((await sent).postDataJSON(), { value });
+  }
+  await api("PUT", "parameters/shovel/%2F/formed", { value: older }, "linker:hunter2");
   await api("DELETE", "parameters/shovel/%2F/formed");
 
   const value = { uri: "amqp://u:secret@unused.invalid", "queue-type": "quorum" }; // No policy uses the upstream.

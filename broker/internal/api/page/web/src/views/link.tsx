@@ -17,6 +17,11 @@ type Key = { key: string; older?: string; label: string; hint?: string; number?:
 const remote = "amqp://USER:PASSWORD@HOST/VHOST. Put spaces between several URIs.";
 const orLocal = `Empty for this virtual host, or ${remote}`;
 const prefetch: Key = { key: "prefetch-count", label: "Prefetch", hint: "Messages; 1000 if empty", number: true };
+const ackMode: Key = {
+  key: "ack-mode",
+  label: "Ack mode",
+  hint: "on-confirm if empty; on-publish and no-ack can lose messages",
+};
 const delay: Key = { key: "reconnect-delay", label: "Reconnect delay", hint: "Seconds; 5 if empty", number: true };
 
 /** rows lists the keys that the form shows, with the keys of one row side by side. */
@@ -35,6 +40,16 @@ const rows: Record<Edited["component"], Key[][]> = {
       { key: "dest-exchange-key", label: "Routing key" },
     ],
     [{ ...prefetch, key: "src-prefetch-count", older: "prefetch-count" }, delay],
+    [
+      ackMode,
+      {
+        key: "src-delete-after",
+        older: "delete-after",
+        label: "Delete after",
+        hint: "Messages, or queue-length; never if empty",
+        number: true,
+      },
+    ],
   ],
   "federation-upstream": [
     [{ key: "uri", label: "URI", hint: remote }],
@@ -46,7 +61,7 @@ const rows: Record<Edited["component"], Key[][]> = {
       { key: "max-hops", label: "Maximum hops", hint: "1 if empty", number: true },
       { key: "expires", label: "Upstream queue expires", hint: "Milliseconds; never if empty", number: true },
     ],
-    [prefetch, delay],
+    [prefetch, delay, ackMode],
   ],
 };
 

@@ -181,7 +181,7 @@ export function Links({ route: { path, query } }: { route: Route }) {
     if (all.length > 0 && rows.length === 0) return <Empty title="No link needs attention." />;
     if (rows.length === 0) {
       return (
-        <Empty title={name ? "No link has this name." : "There are no links."}>
+        <Empty title={name ? "No link has this name." : "No links to show."}>
           Shovels and federation pass messages between queues and clusters.
         </Empty>
       );
