@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -137,7 +138,8 @@ func (r *run) stepsTable() string {
 			s := source{network, "40ms"}
 			ownTrips, otherTrips := r.value(s, ours, step+place), r.value(s, rabbitMQ, step+place)
 			own = append(own, fmt.Sprintf("%.1f", ownTrips))
-			other = append(other, boldIf(otherTrips < ownTrips, fmt.Sprintf("%.1f", otherTrips)))
+			isAhead := math.Round(otherTrips) < math.Round(ownTrips) // The fractions are the brokers' work, not trips.
+			other = append(other, boldIf(isAhead, fmt.Sprintf("%.1f", otherTrips)))
 		}
 		table += fmt.Sprintf("| %s | %s | %s |\n", step, strings.Join(own, " | "), strings.Join(other, " | "))
 	}

@@ -48,7 +48,8 @@ var measurements = []measurement{
 	{"latency", "latency", "", "three brokers, one message at a time", []row{p50, p99}, false},
 	{"one-broker-latency", "latency", "--brokers 1", "one broker, one message at a time", []row{p50}, false},
 	{"steady", "steady", "", "three brokers, 2,000 messages/s", []row{p50, p99, cpu, {"written_bytes", "bytes written per message"}}, false},
-	{"many-queues", "many-queues", onlyRabbitMQ, "three brokers, 1,000 queues at 10 messages/s each", []row{rate, memory}, true},
+	// RabbitMQ is overloaded here, and slowest while the publishers' windows fill.
+	{"many-queues", "many-queues", onlyRabbitMQ + " --warm-up 40s", "three brokers, 1,000 queues at 10 messages/s each", []row{rate, memory}, true},
 	{"backlog", "backlog", "--warm-up 0s --duration 0s", "one broker, 500,000 waiting messages", []row{
 		{"fill_rate", "filling, messages/s"}, {"rate", "draining, messages/s"}, memory,
 	}, true},
