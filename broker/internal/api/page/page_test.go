@@ -43,8 +43,10 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 		t.Errorf("a first view loads %d bytes of static files, want at most 100,000", size)
 	}
 	whole := 0
-	for _, f := range files() {
-		whole += len(f().plain)
+	for path, f := range files() {
+		if path != "/" { // That is a second address of index.html.
+			whole += len(f().plain)
+		}
 	}
 	if whole >= 200_000 {
 		t.Errorf("the page's files have %d bytes before compression, want less than 200,000", whole)
