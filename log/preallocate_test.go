@@ -203,7 +203,9 @@ func TestOpenDiscardsStaleSpareFiles(t *testing.T) {
 	l, f := openFaulty(t, dir, Options{})
 	path := filepath.Join(dir, segmentsName, sparePrefix+"1")
 	mustWrite(t, path, make([]byte, small))
+	l.spares.mu.Lock()
 	l.spares.mu.free = []spare{{path, small}}
+	l.spares.mu.Unlock()
 	fill(t, l, 1, 1, 1, 10, 300)
 	done := false
 	f.hook(func(step, path string) error {
