@@ -109,7 +109,7 @@ func (m *compactor) run() {
 			return
 		}
 		m.saveIndexes()
-		for !m.stopping() && (m.checkDue() || m.isDueAtRest() || m.isDueWhenShort() || m.isDueForReuse()) {
+		for !m.stopping() && m.isDue() {
 			if err := m.compactOldest(); errors.Is(err, ErrDamaged) && !m.checkDue() {
 				// The log can do without this space, and an operator can still purge the damaged message.
 				m.log.options.Logger.Error("a damaged segment stays as it is", "err", err)
@@ -164,6 +164,11 @@ func (m *compactor) followLive(appended int64) {
 	m.recentLive = max(m.log.mu.live, min(m.recentLive-2*appended, m.log.mu.disk))
 }
 
+// isDue reports whether any of the log's bounds asks for the oldest segment. None asks for the only one.
+func (m *compactor) isDue() bool {
+	return m.checkDue() || m.isDueAtRest() || m.isDueWhenShort() || m.isDueForReuse()
+}
+
 // checkDue reports whether the oldest segment should be compacted, and updates
 // nearBound and overBound.
 func (m *compactor) checkDue() bool {
@@ -193,7 +198,7 @@ func (m *compactor) checkDueLocked() bool {
 func (m *compactor) compactOldest() error {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
-	if m.log.Stats().Segments == 1 {
+	if !m.isDue() {
 		return nil // Shrink has done the work meanwhile.
 	}
 	return m.compactOldestLocked()

@@ -68,6 +68,15 @@ func TestAnEntryStaysWholeIfItCanNotBeShrunk(t *testing.T) {
 	wantEntry(t, l, 1, 1, 1, backlogEntryBytes)
 }
 
+// Shrink may drop the dead segment while the compactor waits for its turn. The next one is not worth a copy.
+func TestCompactionLeavesASegmentThatIsNotDue(t *testing.T) {
+	l := openWithBacklog(t, memdisk.New(1).Mount())
+	testsupport.Must(t, l.compactor.compactOldest())
+	if n := l.Stats().RewrittenBytes; n > 0 {
+		t.Errorf("the log has copied %d bytes, want none", n)
+	}
+}
+
 // Shrink may compact all other segments while the compactor waits for its turn.
 func TestCompactionLeavesTheOnlySegment(t *testing.T) {
 	l := mustOpen(t, t.TempDir(), Options{})
