@@ -1,4 +1,5 @@
 import { useRef, useState } from "preact/hooks";
+import { Button } from "./controls";
 import { moment } from "./format";
 
 export interface Line {
@@ -20,9 +21,8 @@ export function usePeriod() {
   const control = (
     <fieldset class="segments" aria-label="Time that the charts show">
       {Object.keys(periods).map((name) => (
-        <button
+        <Button
           key={name}
-          type="button"
           aria-pressed={name === period}
           onClick={() => {
             chosen = name as Period;
@@ -30,7 +30,7 @@ export function usePeriod() {
           }}
         >
           {name}
-        </button>
+        </Button>
       ))}
     </fieldset>
   );

@@ -1,7 +1,9 @@
 // Dialogs, forms and their fields.
+
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useApp } from "./app";
+import { Button } from "./controls";
 import { useValidity } from "./validity";
 
 /** Dialog is open for as long as it is mounted. */
@@ -43,9 +45,9 @@ export function Dialog({
     >
       <header>
         <h2 id={id}>{title}</h2>
-        <button type="button" class="quiet" aria-label="Close" disabled={busy} onClick={() => element.current?.close()}>
+        <Button class="quiet" aria-label="Close" disabled={busy} onClick={() => element.current?.close()}>
           ✕
-        </button>
+        </Button>
       </header>
       {warned && (
         <p class="failure" role="alert">
@@ -130,9 +132,7 @@ export function Form({
       {children}
       <Failed why={failure} />
       <footer>
-        <button type="button" onClick={close}>
-          Cancel
-        </button>
+        <Button onClick={close}>Cancel</Button>
         <button type="submit" class={danger ? "danger" : "main"} disabled={busy}>
           {submit}
         </button>

@@ -1,5 +1,6 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call } from "./api";
+import { Button } from "./controls";
 import { Failed, Field, useAction } from "./form";
 
 /** SignInAgain shows the login form over the current view, which keeps its state. */
@@ -97,9 +98,9 @@ export function Login({ done, ended = false }: { done: () => Promise<void>; ende
           </button>
         )}
         {ways.provider && (
-          <button type="button" class={ways.password ? "" : "main"} onClick={() => toProvider(sentBack !== undefined)}>
+          <Button class={ways.password ? "" : "main"} onClick={() => toProvider(sentBack !== undefined)}>
             Use single sign-on
-          </button>
+          </Button>
         )}
         <p class="licenses">
           <a href="licenses.txt">Licences</a>

@@ -3,6 +3,7 @@ import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks"
 import { ownPath, withoutView } from "./addresses";
 import { call, Failure, loadRights, onSignedOut, type Rights, signedIn } from "./api";
 import { type App, AppContext } from "./app";
+import { Button } from "./controls";
 import { Login, noteSignOut, restoreView, SignInAgain } from "./login";
 import { usePoll } from "./poll";
 import { link, type Route, useRoute } from "./route";
@@ -130,13 +131,13 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
         </nav>
         <div class="who">
           <BrokerName source={source} route={route} />
-          <button type="button" class="quiet" aria-label="Light or dark" title="Light or dark" onClick={change}>
+          <Button class="quiet" aria-label="Light or dark" title="Light or dark" onClick={change}>
             ◐
-          </button>
+          </Button>
           <span class="muted">{rights.user.name}</span>
-          <button type="button" class="quiet" onClick={signOut}>
+          <Button class="quiet" onClick={signOut}>
             Sign out
-          </button>
+          </Button>
         </div>
       </header>
       <Silence source={source} route={route} />
@@ -231,14 +232,9 @@ function Root() {
         {lines.map((line) => (
           <p key={line.id} class={line.failed ? "failed" : undefined}>
             {line.text}
-            <button
-              type="button"
-              class="quiet"
-              aria-label="Close"
-              onClick={() => setLines((all) => all.filter((l) => l !== line))}
-            >
+            <Button class="quiet" aria-label="Close" onClick={() => setLines((all) => all.filter((l) => l !== line))}>
               ✕
-            </button>
+            </Button>
           </p>
         ))}
       </div>

@@ -1,5 +1,7 @@
 // Tables with sorting, selection and pages.
+
 import type { ComponentChildren } from "preact";
+import { Button } from "./controls";
 
 export interface Column<T> {
   title: string;
@@ -107,14 +109,10 @@ function Heading<T>({ column, sorting }: { column: Column<T>; sorting?: Sorting 
   const upwards = active ? !sorting.reverse : undefined;
   return (
     <th scope="col" class={look} aria-sort={upwards === undefined ? undefined : upwards ? "ascending" : "descending"}>
-      <button
-        type="button"
-        class="sort"
-        onClick={() => sorting.change(by, active ? !sorting.reverse : !column.ascending)}
-      >
+      <Button class="sort" onClick={() => sorting.change(by, active ? !sorting.reverse : !column.ascending)}>
         {column.title}
         <span aria-hidden="true">{upwards === undefined ? "" : upwards ? " ↑" : " ↓"}</span>
-      </button>
+      </Button>
     </th>
   );
 }
@@ -123,15 +121,15 @@ export function Pager({ page, pages, go }: { page: number; pages: number; go: (p
   if (pages < 2) return null;
   return (
     <nav class="pager" aria-label="Pages of the list">
-      <button type="button" disabled={page <= 1} onClick={() => go(page - 1)}>
+      <Button disabled={page <= 1} onClick={() => go(page - 1)}>
         Previous
-      </button>
+      </Button>
       <span>
         Page {page} of {pages}
       </span>
-      <button type="button" disabled={page >= pages} onClick={() => go(page + 1)}>
+      <Button disabled={page >= pages} onClick={() => go(page + 1)}>
         Next
-      </button>
+      </Button>
     </nav>
   );
 }

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect } from "preact/hooks";
+import { Button } from "../controls";
 import { useValidity } from "../validity";
 import type { Setting } from "./catalogue";
 import { defaultExchange, type Entry, read, type Type, textOf } from "./entry";
@@ -108,9 +109,9 @@ export function Row({ entry: e, setting: s, label, vhost = "", warning, focus, s
             </select>
           )}
           {remove && (
-            <button type="button" class="quiet" aria-label={`Remove ${label}`} onClick={remove}>
+            <Button class="quiet" aria-label={`Remove ${label}`} onClick={remove}>
               ✕
-            </button>
+            </Button>
           )}
         </div>
         <datalist id={`${id}-list`}>

@@ -1,5 +1,7 @@
 // The one form for all tables: arguments, policies, headers, properties and limits.
+
 import { useRef, useState } from "preact/hooks";
+import { Button } from "../controls";
 import type { Table } from "../types";
 import { Adder, type Others } from "./adder";
 import { nearest, needs, type Setting } from "./catalogue";
@@ -33,9 +35,9 @@ interface SettingsProps {
 const Hint = ({ text, action, act }: { text: string; action: string; act: () => void }) => (
   <>
     {text}{" "}
-    <button type="button" class="link" onClick={act}>
+    <Button class="link" onClick={act}>
       {action}
-    </button>
+    </Button>
   </>
 );
 
@@ -117,9 +119,7 @@ export function Settings({
         );
       })}
       {inner === "list" && (
-        <button type="button" onClick={() => create(`${Math.max(-1, ...entries.map((e) => +e.name || 0)) + 1}`)}>
-          Add an item
-        </button>
+        <Button onClick={() => create(`${Math.max(-1, ...entries.map((e) => +e.name || 0)) + 1}`)}>Add an item</Button>
       )}
       {add && <Adder label={add} known={known} taken={rows.map((e) => e.name)} others={others} add={create} />}
     </fieldset>

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { Button } from "../controls";
 import { count, duration, exchangeName, plural } from "../format";
 import { usePoll } from "../poll";
 import { link } from "../route";
@@ -228,9 +229,9 @@ function Findings({ rows = 0, children }: { rows?: number; children: ComponentCh
   const [advised, advise] = useState(false);
   const many = rows > advisedRows;
   const toggle = (
-    <button type="button" class="link" aria-expanded={advised} onClick={() => advise(!advised)}>
+    <Button class="link" aria-expanded={advised} onClick={() => advise(!advised)}>
       {advised ? "Hide" : "Show"} what to do
-    </button>
+    </Button>
   );
   return (
     <div class={many && !advised ? "attention brief" : "attention"}>

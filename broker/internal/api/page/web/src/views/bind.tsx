@@ -1,6 +1,7 @@
 import { useId, useState } from "preact/hooks";
 import { at, call, type Failure } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Choice, Dialog, Failed, Field, Form, useAction } from "../form";
 import { plural } from "../format";
 import { usePoll } from "../poll";
@@ -156,16 +157,7 @@ export function Bindings({ queue: q }: { queue: Queue }) {
   const mayBind = !q.exclusive && rights.may("write", q.vhost, q.name);
   const textOf = (b: Binding) => conditionOf(b) || "no key";
   return (
-    <Section
-      title="Bindings"
-      actions={
-        mayBind && (
-          <button type="button" onClick={() => bind(true)}>
-            New binding
-          </button>
-        )
-      }
-    >
+    <Section title="Bindings" actions={mayBind && <Button onClick={() => bind(true)}>New binding</Button>}>
       <Loaded poll={bindings}>
         {(list) => (
           <ul class={list.length > 10 ? "arguments many" : "arguments"}>
@@ -176,14 +168,13 @@ export function Bindings({ queue: q }: { queue: Queue }) {
                 <li key={`${b.source}\n${b.properties_key}`}>
                   <a href={link(["exchanges", b.vhost, b.source])}>{b.source}</a> <code>{conditionOf(b)}</code>{" "}
                   {mayBind && rights.may("read", b.vhost, b.source) && (
-                    <button
-                      type="button"
+                    <Button
                       class="link"
                       aria-label={`Unbind from ${b.source} with ${textOf(b)}`}
                       onClick={() => ask(b)}
                     >
                       Unbind
-                    </button>
+                    </Button>
                   )}
                 </li>
               ),

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { call } from "../api";
 import { useApp } from "../app";
 import { LiveCharts } from "../chart";
+import { Button } from "../controls";
 import { Choice, Dialog, Field, Form } from "../form";
 import { count, duration, moment, plural, size } from "../format";
 import { usePoll } from "../poll";
@@ -190,20 +191,16 @@ export function Cluster({ name }: { name?: string }) {
                 {rights.administrates && c.brokers.length > 1 && (
                   <footer>
                     {b.state === "draining" && !b.leaves ? (
-                      <button type="button" onClick={() => open({ action: "undrain", broker: b })}>
-                        Undrain
-                      </button>
+                      <Button onClick={() => open({ action: "undrain", broker: b })}>Undrain</Button>
                     ) : (
                       b.state === "active" && (
-                        <button type="button" onClick={() => open({ action: "drain", broker: b })}>
-                          Drain
-                        </button>
+                        <Button onClick={() => open({ action: "drain", broker: b })}>Drain</Button>
                       )
                     )}
                     {b.state && !b.leaves && (
-                      <button type="button" class="danger" onClick={() => open({ action: "remove", broker: b })}>
+                      <Button class="danger" onClick={() => open({ action: "remove", broker: b })}>
                         Remove
-                      </button>
+                      </Button>
                     )}
                   </footer>
                 )}
@@ -349,9 +346,9 @@ function Groups({ groups, transfer }: { groups: Group[]; transfer?: (g: Group) =
       number: true,
       cell: (g) =>
         g.members.length > 1 && (
-          <button type="button" class="link" onClick={() => transfer(g)}>
+          <Button class="link" onClick={() => transfer(g)}>
             Another leader…
-          </button>
+          </Button>
         ),
     });
   }

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { at } from "../api";
 import { useApp } from "../app";
 import { LiveCharts } from "../chart";
+import { Button, Search } from "../controls";
 import { count, duration, moment, rate, size } from "../format";
 import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
@@ -177,13 +178,11 @@ export function Connections({ route }: { route: Route }) {
         </nav>
         {kind !== "consumers" && <NameFilter query={route.query} />}
         {filtersUsers && (
-          <input
-            type="search"
+          <Search
             placeholder="Filter by user"
             aria-label="Filter by user"
-            spellcheck={false}
             value={user}
-            onInput={(e) => amend({ user: e.currentTarget.value, page: "" })}
+            set={(text) => amend({ user: text, page: "" })}
           />
         )}
       </div>
@@ -271,9 +270,9 @@ export function Connection({ route: { path } }: { route: Route }) {
               <Badge tone={c.state === "running" ? "good" : "warn"}>{c.state}</Badge>
               <span class="space" />
               {(rights.administrates || c.user === rights.user.name) && (
-                <button type="button" class="danger" onClick={() => close(true)}>
+                <Button class="danger" onClick={() => close(true)}>
                   Close the connection
-                </button>
+                </Button>
               )}
             </div>
             <LiveCharts

@@ -1,4 +1,5 @@
 // The history of who changed what.
+import { Button, Search } from "../controls";
 import { moment, plural } from "../format";
 import { usePoll } from "../poll";
 import { amend, type Route } from "../route";
@@ -64,13 +65,11 @@ export function Events({ route: { query } }: { route: Route }) {
     <>
       <div class="bar">
         <h1>Events</h1>
-        <input
-          type="search"
+        <Search
           placeholder="Name, user or action"
           aria-label="Search the events"
-          spellcheck={false}
           value={search}
-          onInput={(e) => amend({ search: e.currentTarget.value, before: "" })}
+          set={(text) => amend({ search: text, before: "" })}
         />
         <span class="muted">Who changed what. {!before && "New events appear by themselves."}</span>
       </div>
@@ -95,16 +94,8 @@ export function Events({ route: { query } }: { route: Route }) {
                 <span class="muted">The history is bounded, and has forgotten {plural(missed, "event")}.</span>
               )}
               <span class="space" />
-              {before && (
-                <button type="button" onClick={() => amend({ before: "" }, true)}>
-                  Newest
-                </button>
-              )}
-              {more && (
-                <button type="button" onClick={() => amend({ before: String(items.at(-1)?.id) }, true)}>
-                  Older
-                </button>
-              )}
+              {before && <Button onClick={() => amend({ before: "" }, true)}>Newest</Button>}
+              {more && <Button onClick={() => amend({ before: String(items.at(-1)?.id) }, true)}>Older</Button>}
             </div>
           </>
         )}

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
 import { LiveCharts } from "../chart";
+import { Button } from "../controls";
 import { Dialog, Form } from "../form";
 import { exchangeName, plural, rate } from "../format";
 import { usePoll } from "../poll";
@@ -67,9 +68,7 @@ export function Exchanges({ route: { query } }: { route: Route }) {
         <NameFilter query={query} />
         <span class="space" />
         {rights.permissions.some((p) => p.configure !== "" && p.configure !== "^$") && (
-          <button type="button" onClick={() => make(true)}>
-            New exchange
-          </button>
+          <Button onClick={() => make(true)}>New exchange</Button>
         )}
       </div>
       <Paged
@@ -112,19 +111,15 @@ export function Exchange({ route: { path } }: { route: Route }) {
                 {x.internal && <Badge>internal</Badge>}
                 <div class="tools">
                   {!isDefault && !x.internal && rights.may("write", vhost, at_) && (
-                    <button type="button" onClick={() => open("publish")}>
-                      Publish
-                    </button>
+                    <Button onClick={() => open("publish")}>Publish</Button>
                   )}
                   {!isDefault && rights.may("read", vhost, at_) && (
-                    <button type="button" onClick={() => open("bind")}>
-                      New binding
-                    </button>
+                    <Button onClick={() => open("bind")}>New binding</Button>
                   )}
                   {mine && rights.may("configure", vhost, at_) && (
-                    <button type="button" class="danger" onClick={() => open("delete")}>
+                    <Button class="danger" onClick={() => open("delete")}>
                       Delete
-                    </button>
+                    </Button>
                   )}
                 </div>
               </div>

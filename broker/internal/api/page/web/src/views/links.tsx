@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Check } from "../form";
 import { count, exchangeName, moment, plural, rate } from "../format";
 import { usePoll } from "../poll";
@@ -214,9 +215,7 @@ export function Links({ route: { path, query } }: { route: Route }) {
         />
         {makesPolicies && (
           <div class="tools">
-            <button type="button" onClick={() => edit({ component: "shovel" })}>
-              New shovel
-            </button>
+            <Button onClick={() => edit({ component: "shovel" })}>New shovel</Button>
           </div>
         )}
       </div>

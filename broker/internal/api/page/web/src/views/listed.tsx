@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { call } from "../api";
+import { Button } from "../controls";
 import { Dialog, Form } from "../form";
 import type { Poll } from "../poll";
 import { type Column, Table } from "../table";
@@ -26,16 +27,7 @@ export function Listed<T>({
   only?: (row: T) => boolean; // selects the rows
 }) {
   return (
-    <Section
-      title={title}
-      actions={
-        create && (
-          <button type="button" onClick={create}>
-            {add}
-          </button>
-        )
-      }
-    >
+    <Section title={title} actions={create && <Button onClick={create}>{add}</Button>}>
       <Loaded poll={poll}>
         {(all) => {
           const rows = only ? all.filter(only) : all;
@@ -79,13 +71,13 @@ export function Remove({ removal: r, close, done }: { removal: Removal; close: (
 
 export const Buttons = ({ edit, remove, name }: { edit: () => void; remove?: () => void; name: string }) => (
   <span class="actions">
-    <button type="button" class="link" aria-label={`Change ${name}`} onClick={edit}>
+    <Button class="link" aria-label={`Change ${name}`} onClick={edit}>
       Change
-    </button>
+    </Button>
     {remove && (
-      <button type="button" class="link" aria-label={`Delete ${name}`} onClick={remove}>
+      <Button class="link" aria-label={`Delete ${name}`} onClick={remove}>
         Delete
-      </button>
+      </Button>
     )}
   </span>
 );

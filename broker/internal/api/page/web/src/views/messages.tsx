@@ -1,6 +1,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { Button, Search } from "../controls";
 import { Dialog, Failed, Form, useAction } from "../form";
 import { age, count, exchangeName, moment, plural, size, until } from "../format";
 import { indent } from "../json";
@@ -78,12 +79,11 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
             load(true);
           }}
         >
-          <input
-            type="search"
+          <Search
             placeholder="Search messages"
             aria-label={delayed ? "Text in delayed messages" : "Text in messages"}
             value={match}
-            onInput={(e) => setMatch(e.currentTarget.value)}
+            set={setMatch}
           />
           {stream && (
             <>
@@ -110,19 +110,17 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           </button>
           {delayed &&
             (["Release", "Cancel"] as const).map((verb) => (
-              <button key={verb} type="button" onClick={() => end(verb)}>
+              <Button key={verb} onClick={() => end(verb)}>
                 {verb}…
-              </button>
+              </Button>
             ))}
           {!delayed && !stream && rights.may("write", queue.vhost, "amq.default") && queue.messages_ready > 0 && (
-            <button type="button" onClick={() => move(true)}>
-              Retry or move…
-            </button>
+            <Button onClick={() => move(true)}>Retry or move…</Button>
           )}
           {!delayed && !stream && found?.tag && (
-            <button type="button" class="danger" disabled={selected.size === 0} onClick={() => remove(true)}>
+            <Button class="danger" disabled={selected.size === 0} onClick={() => remove(true)}>
               Delete selected…
-            </button>
+            </Button>
           )}
         </form>
       }
@@ -190,9 +188,9 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
               {found.match && ` of ${count(found.looked)} that were searched`}
             </span>
             {found.next && (
-              <button type="button" disabled={busy} onClick={() => load(false)}>
+              <Button disabled={busy} onClick={() => load(false)}>
                 {found.match ? "Search on" : "Show more"}
-              </button>
+              </Button>
             )}
           </div>
         </>
@@ -320,7 +318,7 @@ function Row({
             onChange={(e) => select(e.currentTarget.checked)}
           />
         )}
-        <button type="button" class="message" aria-expanded={open} onClick={() => set(!open)}>
+        <Button class="message" aria-expanded={open} onClick={() => set(!open)}>
           {m.offset !== undefined && <Badge>offset {m.offset}</Badge>}
           <span class="key">{m.routing_key || <span class="muted">no key</span>}</span>
           <span class="excerpt">{m.payload_encoding === "string" ? m.payload.slice(0, 200) : "binary"}</span>
@@ -332,7 +330,7 @@ function Row({
           {m.state === "unacknowledged" && <Badge>with a consumer</Badge>}
           {m.due_at && <Badge>due {until(m.due_at)}</Badge>}
           {m.redelivered && <Badge tone="warn">redelivered</Badge>}
-        </button>
+        </Button>
       </div>
       {open && (
         <div class="detail">
@@ -434,9 +432,9 @@ function Body({ message: m, whole }: { message: Message; whole: () => Promise<vo
     <div class="body">
       <fieldset class="segments" aria-label="Show the body as">
         {possible.map((v) => (
-          <button key={v} type="button" aria-pressed={v === view} onClick={() => look(v)}>
+          <Button key={v} aria-pressed={v === view} onClick={() => look(v)}>
             {v}
-          </button>
+          </Button>
         ))}
       </fieldset>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users need the focus to scroll. */}
@@ -446,9 +444,9 @@ function Body({ message: m, whole }: { message: Message; whole: () => Promise<vo
         <small class="muted">
           The first {size(shown)} of {size(m.payload_bytes)}{" "}
           {shown < 2 ** 20 && (
-            <button type="button" class="link" disabled={busy} onClick={() => run(whole)}>
+            <Button class="link" disabled={busy} onClick={() => run(whole)}>
               Show {m.payload_bytes <= 2 ** 21 ? "all" : "more"}
-            </button>
+            </Button>
           )}
         </small>
       )}

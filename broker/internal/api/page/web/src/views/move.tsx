@@ -1,5 +1,6 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { at, call, Failure } from "../api";
+import { Button } from "../controls";
 import { Choice, Dialog, Failed, Field, useAction } from "../form";
 import { count, plural } from "../format";
 import type { Move, Moved, Queue } from "../types";
@@ -171,13 +172,13 @@ export function MoveDialog({
         {waiting && busy && <p role="status">Waiting: {waiting}</p>}
         <Failed why={failure} />
         <footer>
-          <button type="button" disabled={busy && !detached} onClick={close}>
+          <Button disabled={busy && !detached} onClick={close}>
             {done ? "Close" : "Cancel"}
-          </button>
+          </Button>
           {busy ? (
-            <button key="stop" type="button" class="danger" onClick={stop}>
+            <Button key="stop" class="danger" onClick={stop}>
               Stop
-            </button>
+            </Button>
           ) : (
             <button key="start" type="submit" class="main">
               {where === "back" ? "Retry" : "Move"}

@@ -1,5 +1,6 @@
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { moment, plural } from "../format";
 import type { Poll } from "../poll";
 import { link } from "../route";
@@ -38,9 +39,9 @@ export function Request({
       )
       .finally(done);
   return (
-    <button type="button" class="link" aria-label={label} onClick={click}>
+    <Button class="link" aria-label={label} onClick={click}>
       {text}
-    </button>
+    </Button>
   );
 }
 

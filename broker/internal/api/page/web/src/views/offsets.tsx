@@ -1,7 +1,9 @@
 // Changing a stream's stored offsets, and cutting off its oldest messages.
+
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Dialog, Failed, Field, Form, useAction } from "../form";
 import { count } from "../format";
 import { usePoll } from "../poll";
@@ -42,30 +44,18 @@ export function useOffsetChanges(vhost: string, name: string, changed: () => voi
     return (
       o && (
         <span class="actions">
-          <button
-            type="button"
-            class="link"
-            aria-label={`Set the offset of ${o.name}`}
-            onClick={() => open({ set: o })}
-          >
+          <Button class="link" aria-label={`Set the offset of ${o.name}`} onClick={() => open({ set: o })}>
             Set…
-          </button>
-          <button
-            type="button"
-            class="link"
-            aria-label={`Delete the offset of ${o.name}`}
-            onClick={() => open({ remove: o })}
-          >
+          </Button>
+          <Button class="link" aria-label={`Delete the offset of ${o.name}`} onClick={() => open({ remove: o })}>
             Delete…
-          </button>
+          </Button>
         </span>
       )
     );
   };
   const cutButton = change && rights.may("configure", vhost, name) && (
-    <button type="button" onClick={() => open({ cut: true })}>
-      Cut off old messages…
-    </button>
+    <Button onClick={() => open({ cut: true })}>Cut off old messages…</Button>
   );
   const dialogs = (
     <>
@@ -147,9 +137,7 @@ function CutStream({ path, all, close, done }: Change) {
           />
           <Failed why={failure} />
           <footer>
-            <button type="button" onClick={close}>
-              Cancel
-            </button>
+            <Button onClick={close}>Cancel</Button>
             <button type="submit" class="main" disabled={busy}>
               Preview
             </button>

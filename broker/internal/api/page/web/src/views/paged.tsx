@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Failure } from "../api";
+import { Search } from "../controls";
 import { count, plural } from "../format";
 import { type Poll, usePoll } from "../poll";
 import { amend } from "../route";
@@ -34,13 +35,11 @@ export function NameFilter({ query }: { query: URLSearchParams }) {
   const regex = query.get("regex") === "true";
   return (
     <>
-      <input
-        type="search"
+      <Search
         placeholder={regex ? "^orders\\.(eu|us)$" : "Filter by name"}
         aria-label="Filter by name"
-        spellcheck={false}
         value={query.get("name") ?? ""}
-        onInput={(e) => amend({ name: e.currentTarget.value, page: "" })}
+        set={(text) => amend({ name: text, page: "" })}
       />
       <label class="check" title="The filter is a regular expression, and ignores case">
         <input

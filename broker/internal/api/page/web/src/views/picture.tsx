@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
+import { Button, Search } from "../controls";
 import { Dialog, Form } from "../form";
 import { count, exchangeName, plural, value } from "../format";
 import { link } from "../route";
@@ -139,12 +140,11 @@ function Ends({ bindings, ...props }: EndsProps) {
   return (
     <div class="box">
       <div class="bar">
-        <input
-          type="search"
+        <Search
           placeholder="Filter by name or key"
           aria-label={`Filter the ${label.toLowerCase()}`}
           value={filter}
-          onInput={(e) => setFilter(e.currentTarget.value)}
+          set={setFilter}
         />
         <span class="muted" role="status">
           {found.length < bindings.length && `${count(found.length)} of `}
@@ -166,14 +166,13 @@ function Entry({ end, side, type, unbind }: { end: End } & Omit<EndsProps, "bind
         <span key={b.properties_key} class="binding">
           <code>{bindingText(b, type)}</code>
           {unbind && (
-            <button
-              type="button"
+            <Button
               class="quiet"
               aria-label={`Unbind ${end.name} from ${bindingText(b, type)}`}
               onClick={() => unbind(b)}
             >
               ✕
-            </button>
+            </Button>
           )}
         </span>
       ))}

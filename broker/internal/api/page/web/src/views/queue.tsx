@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { at } from "../api";
 import { useApp } from "../app";
 import { Chart, type Line, usePeriod } from "../chart";
+import { Button } from "../controls";
 import { age, count, duration, moment, plural, rate, size, until } from "../format";
 import { usePoll } from "../poll";
 import { link, type Route } from "../route";
@@ -56,20 +57,12 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               <a href={link(["traces"], { vhost, queue: name })}>Its traces</a>
               <a href={link(["events"], { search: name })}>Its history</a>
               <div class="tools">
-                {rights.may("write", vhost, "amq.default") && (
-                  <button type="button" onClick={() => open("publish")}>
-                    Publish
-                  </button>
-                )}
-                {may("read") && q.type !== "stream" && (
-                  <button type="button" onClick={() => open("purge")}>
-                    Purge
-                  </button>
-                )}
+                {rights.may("write", vhost, "amq.default") && <Button onClick={() => open("publish")}>Publish</Button>}
+                {may("read") && q.type !== "stream" && <Button onClick={() => open("purge")}>Purge</Button>}
                 {may("configure") && (
-                  <button type="button" class="danger" onClick={() => open("delete")}>
+                  <Button class="danger" onClick={() => open("delete")}>
                     Delete
-                  </button>
+                  </Button>
                 )}
               </div>
             </div>
@@ -251,9 +244,9 @@ function Consumers({ queue: q, changed }: { queue: QueueInfo; changed: () => voi
     wide: true,
     cell: ({ channel_details: c }) =>
       (rights.administrates || c.user === rights.user.name) && (
-        <button type="button" class="link" onClick={() => close(c)}>
+        <Button class="link" onClick={() => close(c)}>
           Close the connection
-        </button>
+        </Button>
       ),
   };
   const held = q.unacknowledged_details.reduce((n, h) => n + h.messages, 0);

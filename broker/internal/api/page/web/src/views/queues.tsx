@@ -1,6 +1,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { at, call, type Rights } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Dialog, Form } from "../form";
 import { count, plural } from "../format";
 import { usePoll } from "../poll";
@@ -44,9 +45,9 @@ const purgeColumn = (rights: Rights, purge: (q: Queue) => void): Column<Queue> =
     q.messages_ready > 0 &&
     q.type !== "stream" &&
     rights.may("read", q.vhost, q.name) && (
-      <button type="button" class="link" aria-label={`Purge ${q.name}`} onClick={() => purge(q)}>
+      <Button class="link" aria-label={`Purge ${q.name}`} onClick={() => purge(q)}>
         Purge
-      </button>
+      </Button>
     ),
 });
 
@@ -98,9 +99,7 @@ export function Queues({ route: { query } }: { route: Route }) {
         <div class="tools">
           <ColumnChooser chosen={shown} />
           {rights.permissions.some((p) => p.configure !== "" && p.configure !== "^$") && (
-            <button type="button" onClick={() => open("new")}>
-              New queue
-            </button>
+            <Button onClick={() => open("new")}>New queue</Button>
           )}
         </div>
       </div>
@@ -108,18 +107,16 @@ export function Queues({ route: { query } }: { route: Route }) {
         <div class="bar selection" role="status">
           <span>{plural(chosen.length, "queue")} selected</span>
           {may("read") && chosen.every((q) => q.type !== "stream") && (
-            <button type="button" onClick={() => open("purge")}>
-              Purge
-            </button>
+            <Button onClick={() => open("purge")}>Purge</Button>
           )}
           {may("configure") && (
-            <button type="button" class="danger" onClick={() => open("delete")}>
+            <Button class="danger" onClick={() => open("delete")}>
               Delete
-            </button>
+            </Button>
           )}
-          <button type="button" class="quiet" onClick={() => select(new Map())}>
+          <Button class="quiet" onClick={() => select(new Map())}>
             Clear the selection
-          </button>
+          </Button>
         </div>
       )}
       <Paged
@@ -144,9 +141,9 @@ export function Queues({ route: { query } }: { route: Route }) {
           queues.sort !== "attention" && (
             <>
               {" · "}
-              <button type="button" class="link" onClick={() => amend({ sort: "", reverse: "", page: "" })}>
+              <Button class="link" onClick={() => amend({ sort: "", reverse: "", page: "" })}>
                 Sort by urgency
-              </button>
+              </Button>
             </>
           )
         }
@@ -155,13 +152,9 @@ export function Queues({ route: { query } }: { route: Route }) {
             <Empty
               title={query.get("attention") === "true" ? "No queue needs attention." : "No queue has such a name."}
             >
-              <button
-                type="button"
-                class="link"
-                onClick={() => amend({ name: "", attention: "", vhost: "", page: "" })}
-              >
+              <Button class="link" onClick={() => amend({ name: "", attention: "", vhost: "", page: "" })}>
                 Show all {count(page.total_count)}
-              </button>
+              </Button>
             </Empty>
           ) : rights.permissions.length === 0 && !rights.administrates ? (
             <Empty title="You have no access to any virtual host.">An administrator can give you permissions.</Empty>

@@ -1,7 +1,9 @@
 // One trace: the search, and the stories of its messages.
+
 import { useEffect, useState } from "preact/hooks";
 import { call, Failure, look } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Check, Choice, Failed, Field } from "../form";
 import { count, moment, plural, size } from "../format";
 import { usePoll } from "../poll";
@@ -196,9 +198,7 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
       <Field label="Queue" {...bound("queue")} />
       <Field label="From" type="datetime-local" {...bound("since")} />
       <Field label="Until" type="datetime-local" {...bound("until")} />
-      <button type="button" onClick={() => search({ ...typed, since: midnight(1), until: midnight(0) })}>
-        Yesterday
-      </button>
+      <Button onClick={() => search({ ...typed, since: midnight(1), until: midnight(0) })}>Yesterday</Button>
       <button type="submit" class="main">
         Search
       </button>
@@ -239,9 +239,7 @@ const Results = ({
         {found.removed > 0 && ` Its limits have removed ${count(found.removed)} older ones.`}
       </span>
       {found.before !== null && (
-        <button type="button" onClick={() => amend({ before: String(found.before), follow: "false" }, true)}>
-          Older messages
-        </button>
+        <Button onClick={() => amend({ before: String(found.before), follow: "false" }, true)}>Older messages</Button>
       )}
     </div>
   </>

@@ -1,7 +1,9 @@
 // The list of traces, and the form that starts one.
+
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
+import { Button } from "../controls";
 import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
 import { duration, moment, size } from "../format";
 import { usePoll } from "../poll";
@@ -181,9 +183,9 @@ export function Traces({ route: { query } }: { route: Route }) {
     cell: (t) => (
       <span class="actions">
         {t.running && <StopTrace trace={t} done={poll.again} />}
-        <button type="button" class="link" aria-label={`Delete ${t.name}`} onClick={() => ask(t)}>
+        <Button class="link" aria-label={`Delete ${t.name}`} onClick={() => ask(t)}>
           Delete
-        </button>
+        </Button>
       </span>
     ),
   };
@@ -211,12 +213,8 @@ export function Traces({ route: { query } }: { route: Route }) {
         </span>
         {makesPolicies && (
           <div class="tools">
-            <button type="button" onClick={() => begin("live")}>
-              Follow live
-            </button>
-            <button type="button" onClick={() => begin("kept")}>
-              Keep a trace
-            </button>
+            <Button onClick={() => begin("live")}>Follow live</Button>
+            <Button onClick={() => begin("kept")}>Keep a trace</Button>
           </div>
         )}
       </div>

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { at } from "../../api";
+import { Button, Search } from "../../controls";
 import { Dialog } from "../../form";
 import { plural, size, until } from "../../format";
 import { usePoll } from "../../poll";
@@ -36,15 +37,14 @@ function Tally({ rows }: { rows: Branch[] }) {
       {kinds.map((kind) => {
         const times = messages.filter((m) => m.payload === kind.payload).length;
         return (
-          <button
+          <Button
             key={kind.payload}
-            type="button"
             title="Search for this text"
             disabled={kind.payload_encoding === "base64"}
             onClick={() => amend({ search: kind.payload, page: "" }, true)}
           >
             {times} × <Excerpt of={kind} />
-          </button>
+          </Button>
         );
       })}
     </p>
@@ -117,12 +117,12 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
       cell: ({ message: m }) =>
         m && (
           <div class="actions">
-            <button type="button" class="link" onClick={() => open(m.topic)}>
+            <Button class="link" onClick={() => open(m.topic)}>
               Show
-            </button>
-            <button type="button" class="link" onClick={() => setDeleting({ filter: m.topic })}>
+            </Button>
+            <Button class="link" onClick={() => setDeleting({ filter: m.topic })}>
               Delete…
-            </button>
+            </Button>
           </div>
         ),
     },
@@ -130,33 +130,23 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
   return (
     <>
       <div class="bar">
-        <input
-          type="search"
+        <Search
           aria-label="Search topics and values"
           placeholder="Search topics and values"
-          spellcheck={false}
           value={search}
-          onInput={(e) => amend({ search: e.currentTarget.value, page: "" })}
+          set={(text) => amend({ search: text, page: "" })}
         />
-        <input
-          type="search"
+        <Search
           aria-label="Topic filter"
           placeholder="Filter: home/+/light"
-          spellcheck={false}
           value={filter}
-          onInput={(e) => amend({ filter: e.currentTarget.value, under: "", page: "" })}
+          set={(text) => amend({ filter: text, under: "", page: "" })}
         />
         {isTree && (
-          <button type="button" onClick={() => amend({ filter: selected.filter, page: "" }, true)}>
-            List all values below
-          </button>
+          <Button onClick={() => amend({ filter: selected.filter, page: "" }, true)}>List all values below</Button>
         )}
         <span class="space" />
-        {!!poll.data?.filtered_count && (
-          <button type="button" onClick={() => setDeleting(selected)}>
-            Delete these…
-          </button>
-        )}
+        {!!poll.data?.filtered_count && <Button onClick={() => setDeleting(selected)}>Delete these…</Button>}
       </div>
       <Path vhost={vhost} under={under} />
       <Loaded poll={poll}>

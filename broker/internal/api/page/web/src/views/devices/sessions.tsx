@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { at } from "../../api";
 import { useApp } from "../../app";
+import { Button } from "../../controls";
 import { age, count, duration, plural } from "../../format";
 import { usePoll } from "../../poll";
 import { amend, link } from "../../route";
@@ -97,9 +98,9 @@ const columns: Column<Listed>[] = [
 function Origins({ of }: { of: Record<string, Origin[]> }) {
   const nameOf = (parameter: string, { name }: Origin) =>
     name ? (
-      <button type="button" class="link" onClick={() => amend({ [parameter]: name, page: "" }, true)}>
+      <Button class="link" onClick={() => amend({ [parameter]: name, page: "" }, true)}>
         {name}
-      </button>
+      </Button>
     ) : (
       <span class="muted">{parameter === "stem" ? "none" : "unknown"}</span>
     );
@@ -154,20 +155,19 @@ export function Sessions({ vhost, query }: { vhost: string; query: URLSearchPara
         {origins
           .filter(([parameter]) => selected[parameter])
           .map(([parameter, title]) => (
-            <button
+            <Button
               key={parameter}
-              type="button"
               title="Remove this filter"
               onClick={() => amend({ [parameter]: "", page: "" }, true)}
             >
               {title}: {selected[parameter]} ✕
-            </button>
+            </Button>
           ))}
         <span class="space" />
         {rights.administrates && !!pages.data?.filtered_count && (
-          <button type="button" onClick={() => (vhost ? setDeleting(true) : tell("Choose one virtual host first."))}>
+          <Button onClick={() => (vhost ? setDeleting(true) : tell("Choose one virtual host first."))}>
             Delete these…
-          </button>
+          </Button>
         )}
       </div>
       {!!top.data?.user?.length && <Origins of={top.data} />}
@@ -199,11 +199,7 @@ export function Session({ vhost, client }: { vhost: string; client: string }) {
           {client} {vhost !== "/" && <small class="muted">in {vhost}</small>}
         </h1>
         <span class="space" />
-        {rights.administrates && poll.data?.node === null && (
-          <button type="button" onClick={() => setDeleting(true)}>
-            Delete…
-          </button>
-        )}
+        {rights.administrates && poll.data?.node === null && <Button onClick={() => setDeleting(true)}>Delete…</Button>}
       </div>
       <Loaded poll={poll}>{(s) => <SessionParts of={s} />}</Loaded>
       {deleting && (
