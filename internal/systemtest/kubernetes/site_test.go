@@ -61,7 +61,8 @@ func (s *site) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if s.t.Failed() {
-		state, _ := s.command(ctx, "kubectl get pods -o wide; kubectl logs -l app.kubernetes.io/name --prefix --tail 60").CombinedOutput()
+		state, _ := s.command(ctx, "kubectl get pods,pvc -o wide; kubectl get events --field-selector type=Warning; "+
+			"kubectl logs -l app.kubernetes.io/name --prefix --tail 60").CombinedOutput()
 		s.t.Logf("%s", state)
 	}
 	testsupport.Must(s.t, s.command(ctx, "kubectl delete --wait=false namespace "+s.namespace).Run())
