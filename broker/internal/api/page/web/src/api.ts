@@ -85,6 +85,15 @@ async function ask(
   throw new Failure(0, "The broker does not answer.");
 }
 
+/** plainRefusals explains RabbitMQ's refusals, which the API repeats word for word. */
+const plainRefusals = new Map([
+  ["Not monitor user", "This needs a user with the tag “monitoring”."],
+  ["Not policymaker user", "This needs a user with the tag “policymaker”."],
+  ["Not administrator user", "This needs a user with the tag “administrator”."],
+  ["User not authorised to access virtual host", "You have no permissions in this virtual host."],
+  ["User not authorised to access object", "This belongs to another user."],
+]);
+
 async function reasonOf(answer: Response): Promise<string> {
   const text = await answer.text();
   try {
@@ -122,7 +131,7 @@ async function exchange<T>(
   // A refusal and an ended session both give 401. The session has ended only if whoami fails too.
   const ended = answer.status === 401 && path !== "login" && (path === "whoami" || !(await isSignedIn()));
   if (ended) for (const f of signedOut) f();
-  throw new Failure(answer.status, ended ? "Your session has ended." : reason, ended);
+  throw new Failure(answer.status, ended ? "Your session has ended." : (plainRefusals.get(reason) ?? reason), ended);
 }
 
 /** call sends a request and returns the response's JSON. */

@@ -1,97 +1,15 @@
 // The tasks and the addresses that users know from RabbitMQ's page, on three brokers. All names are hostile.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import axe from "axe-core";
 import type { Page } from "playwright-core";
-import type { Binding, Browsed, Channel, Cluster, Queue } from "../src/types";
-import { api, open, program, signIn, until } from "./browser";
-import { binary, cluster } from "./cluster";
+import type { Binding, Browsed, Cluster, Queue } from "../src/types";
+import { api, program, signIn, until } from "./browser";
+import { binary } from "./cluster";
+import { hostile, inPath, names, queuePath, type Scene, startScene, vhost } from "./scene";
 
 const options = program && binary ? {} : { skip: "this needs Chromium, and the mirrormq program in MIRRORMQ" };
-
-const hostile = (what: string) => `<img src=x onerror=alert(1)>${what} /%2F?#&'"`;
-const names = {
-  vhost: hostile("vhost"),
-  queue: hostile("queue"),
-  busy: hostile("busy"),
-  topic: hostile("topic"),
-  headers: hostile("headers"),
-  user: hostile("user"),
-  policy: hostile("policy"),
-  shovel: hostile("shovel"),
-  upstream: hostile("upstream"),
-  trace: hostile("trace"),
-};
-/** inPath has the same names, escaped for an address. */
-const inPath = Object.fromEntries(Object.entries(names).map(([k, v]) => [k, encodeURIComponent(v)])) as typeof names;
-const { vhost } = inPath;
-const queuePath = `queues/${vhost}/${inPath.queue}`;
-
-type Broker = Awaited<ReturnType<typeof cluster>>[number];
-
-interface Scene {
-  page: Page;
-  brokers: Broker[];
-  channel: Channel;
-  ask: <T>(method: string, path: string, body?: unknown) => Promise<T>;
-  go: (address: string) => Promise<unknown>;
-}
-
-/** definitions has each hostile object, and beside it one called "other". */
-function definitions() {
-  const inVhost = (list: object[]) => list.map((one) => ({ vhost: names.vhost, durable: true, ...one }));
-  const both = (name: string, rest: object) => inVhost([name, "other"].map((one) => ({ name: one, ...rest })));
-  const all = { configure: ".*", write: ".*", read: ".*" };
-  const uri = `amqp:///${vhost}`;
-  const shovel = { "src-uri": uri, "src-queue": "from", "dest-uri": uri, "dest-queue": "to" };
-  return {
-    vhosts: [{ name: names.vhost }, { name: "other" }],
-    users: [names.user, "other"].map((name) => ({ name, password: "secret", tags: "" })),
-    permissions: [
-      ...inVhost(["guest", names.user].map((user) => ({ user, ...all }))),
-      { user: "other", vhost: "other", ...all },
-    ],
-    queues: inVhost([{ name: names.queue, arguments: { "x-queue-type": "quorum" } }, { name: names.busy }]),
-    exchanges: inVhost([
-      { name: names.topic, type: "topic" },
-      { name: names.headers, type: "headers" },
-    ]),
-    policies: both(names.policy, { pattern: "^none$", definition: { "max-length": 9 } }),
-    parameters: [
-      ...both(names.shovel, { component: "shovel", value: shovel }),
-      ...both(names.upstream, { component: "federation-upstream", value: { uri } }),
-    ],
-  };
-}
-
-/** startScene opens the page of b1. A consumer is connected to b2. */
-async function startScene(t: TestContext): Promise<Scene> {
-  const brokers = await cluster(t);
-  const origin = brokers[0]?.origin;
-  const ask = <T>(method: string, path: string, body?: unknown) => api<T>(method, path, body, undefined, origin);
-  await ask("POST", "definitions", definitions());
-  await ask("PUT", `message-traces/${vhost}/${inPath.trace}`, {});
-  const url = `amqp://${brokers[1]?.amqp}/${vhost}`;
-  const consumer = spawn(binary, ["consume", names.busy, "--follow", "--url", url], { stdio: "ignore" });
-  t.after(() => consumer.kill("SIGKILL"));
-  const consumers = async () => (await ask<Queue>("GET", `queues/${vhost}/${inPath.busy}`)).consumer_details;
-  await until("the consumer has begun", async () => (await consumers()).length > 0);
-  const [first] = await consumers();
-  const channel = await ask<Channel>("GET", `channels/${encodeURIComponent(first?.channel_details.name ?? "")}`);
-  const browser = await open();
-  t.after(() => browser.close());
-  const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, bypassCSP: true });
-  await page.goto(`${origin}/`);
-  await signIn(page);
-  await page.getByText("Sign out").waitFor();
-  const go = async (address: string) => {
-    await page.goto(`${origin}/#/none`); // The previous view must not pass for the next one.
-    await page.getByText("There is no such page.").waitFor();
-    await page.goto(`${origin}/#/${address}`);
-  };
-  return { page, brokers, channel, ask, go };
-}
 
 async function bindAndUnbind({ page, ask, go }: Scene): Promise<void> {
   const bound = async () =>
@@ -279,6 +197,117 @@ async function declareAnInternalExchange({ page, go }: Scene): Promise<void> {
   assert.equal(await page.getByRole("button", { name: "Publish" }).count(), 0, "an internal exchange takes no publish");
 }
 
+async function bindWithArgumentsAndDots({ page, ask, go }: Scene): Promise<void> {
+  const path = `queues/${vhost}/dots`;
+  const bound = async () => (await ask<Binding[]>("GET", `${path}/bindings`)).filter((b) => b.source);
+  const dialog = page.getByRole("dialog");
+  await ask("PUT", path, { durable: true });
+  await go(path);
+  for (const key of [".", "..", "a.b"]) {
+    await page.getByRole("button", { name: "New binding" }).click();
+    await dialog.getByLabel("From exchange").fill(names.topic);
+    await dialog.getByLabel("Routing key").fill(key);
+    if (key === "a.b") {
+      await dialog.getByLabel("Add an argument").fill("owner");
+      await page.keyboard.press("Enter");
+      await page.keyboard.type("shop");
+    }
+    await dialog.getByRole("button", { name: "Bind" }).click();
+    await dialog.waitFor({ state: "detached" });
+    assert.deepEqual((await bound())[0]?.arguments, key === "a.b" ? { owner: "shop" } : {});
+    const unbind = page.getByLabel(`Unbind from ${names.topic}`);
+    await unbind.click();
+    await dialog.getByRole("button", { name: "Unbind" }).click();
+    await unbind.waitFor({ state: "detached" });
+    assert.deepEqual(await bound(), []);
+  }
+}
+
+async function publishBytes({ page, ask, go }: Scene): Promise<void> {
+  await ask("PUT", "queues/%2F/bytes", { durable: true });
+  await go("queues/%2F/bytes");
+  await page.getByRole("button", { name: "Publish" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Decode Base64").check();
+  await dialog.getByLabel("Body").fill("no Base64!");
+  await dialog.getByRole("button", { name: "Publish" }).click();
+  await dialog
+    .getByRole("alert")
+    .filter({ hasText: /base64/i })
+    .waitFor();
+  await dialog.getByLabel("Body").fill("AP8A/w==");
+  await dialog.getByRole("button", { name: "Publish" }).click();
+  await dialog.waitFor({ state: "detached" });
+  const request = { count: 2, ackmode: "ack_requeue_false", encoding: "base64" };
+  const messages = await ask<{ payload: string }[]>("POST", "queues/%2F/bytes/get", request);
+  assert.deepEqual(
+    messages.map((m) => m.payload),
+    ["AP8A/w=="],
+  );
+}
+
+async function shovelToAMQP10({ page, ask, go, brokers }: Scene): Promise<void> {
+  const stored = async () => (await ask<{ value: object }>("GET", "parameters/shovel/%2F/ten")).value;
+  const dialog = page.getByRole("dialog");
+  const source = { "src-uri": "amqp:///%2F", "src-queue": "ten.from", "dest-uri": `amqp://${brokers[1]?.amqp}` };
+  await ask("PUT", "queues/%2F/ten.to", { durable: true });
+  await go("shovels");
+  await page.getByRole("button", { name: "New shovel" }).click();
+  await dialog.getByLabel("Name").fill("ten");
+  await dialog.getByLabel("Virtual host").selectOption("/");
+  await dialog.getByLabel("Source queue").fill("ten.from");
+  await dialog.getByLabel("Destination URI").fill(source["dest-uri"]);
+  await dialog.getByLabel("Destination queue").fill("left behind");
+  await dialog.getByLabel("Destination protocol").selectOption("AMQP 1.0");
+  await dialog.getByLabel("Destination address").fill("/queues/ten.to");
+  await dialog.getByLabel("Add forwarding headers").check();
+  await dialog.getByRole("button", { name: "Create the shovel" }).click();
+  await dialog.waitFor({ state: "detached" });
+  const to10 = { "dest-protocol": "amqp10", "dest-address": "/queues/ten.to", "dest-add-forward-headers": true };
+  assert.deepEqual(await stored(), { ...source, ...to10 });
+
+  await page.getByLabel("Change ten").click();
+  await dialog.getByLabel("Destination protocol").selectOption("AMQP 0-9-1");
+  await dialog.getByLabel("Destination queue").fill("ten.to");
+  await dialog.getByLabel("Add forwarding headers").uncheck();
+  await dialog.getByRole("button", { name: "Change the shovel" }).click();
+  await dialog.waitFor({ state: "detached" });
+  assert.deepEqual(await stored(), { ...source, "dest-protocol": "amqp091", "dest-queue": "ten.to" });
+}
+
+async function filterUsers({ page, ask, go }: Scene): Promise<void> {
+  const users = Array.from({ length: 11 }, (_, i) => ({ name: `worker${i}`, password_hash: "", tags: "" }));
+  await ask("POST", "definitions", { users });
+  await go("users");
+  await page.getByLabel("Filter the users").fill("<IMG");
+  const table = page.getByRole("table", { name: "Users" });
+  await table.getByText("worker0").waitFor({ state: "detached" });
+  assert.deepEqual(await table.getByRole("link").allInnerTexts(), [names.user]);
+}
+
+async function closeOnAPhone({ page, go }: Scene): Promise<void> {
+  await page.setViewportSize({ width: 360, height: 700 });
+  try {
+    await go(`queues/${vhost}/${inPath.busy}`);
+    const button = page.getByRole("button", { name: "Close the connection" });
+    await button.waitFor();
+    const box = await button.boundingBox();
+    assert.ok(box && box.x + box.width <= 360, `the button lies outside the screen: ${JSON.stringify(box)}`);
+  } finally {
+    await page.setViewportSize({ width: 1280, height: 800 });
+  }
+}
+
+async function meetARefusal({ page, ask, brokers }: Scene): Promise<void> {
+  await ask("PUT", "users/limited", { password: "limited", tags: "management" });
+  const own = await page.context().browser()?.newPage();
+  assert.ok(own);
+  await own.goto(`${brokers[0]?.origin}/#/${queuePath}`);
+  await signIn(own, "limited", "limited");
+  await own.getByText("You have no permissions in this virtual host.").first().waitFor();
+  await own.close();
+}
+
 /** addresses lists every address of RabbitMQ 4.2's page and its plugins, with the heading and a text to expect. */
 function addresses({ channel }: Scene): [address: string, heading: string, text: string][] {
   const connection = channel.connection_details;
@@ -385,6 +414,12 @@ test("a user of RabbitMQ finds the way", options, async (t) => {
     "an address that lacks the name leads to the list": openACutAddress,
     "the definitions of one virtual host are exported and imported": copyAVhost,
     "an internal auto-delete exchange is declared, and shown as such": declareAnInternalExchange,
+    "a binding gets arguments, and the keys . and .. are unbound": bindWithArgumentsAndDots,
+    "a body is given in Base64": publishBytes,
+    "a shovel gets AMQP 1.0 and forwarding headers, and loses them again": shovelToAMQP10,
+    "a long list of users is filtered": filterUsers,
+    "a consumer's connection can be closed on a phone": closeOnAPhone,
+    "a refusal says what the user lacks": meetARefusal,
     "the cluster is renamed": renameTheCluster,
     "each of RabbitMQ's addresses leads to its view, or says why there is none": openEachAddress,
     "a restarted broker lists the failover that it has missed": seeAFailoverAfterwards,

@@ -113,7 +113,7 @@ export function Bind({
           ) {
             throw new Error("This exchange routes by headers. Check them, and bind again.");
           }
-          const body = { routing_key: key, arguments: type === "headers" ? draft.table() : {} };
+          const body = { routing_key: key, arguments: draft.table() };
           await call("POST", at`bindings/${vhost}/e/${from}/${kind}/${to}`, body);
           done();
         }}
@@ -140,8 +140,10 @@ export function Bind({
             ]}
           />
         )}
-        {type === "headers" && (
+        {type === "headers" ? (
           <Settings title="Headers" draft={draft} pinned={[match.name]} add="Add a header" others="usual" />
+        ) : (
+          <Settings title="Arguments" draft={{ ...draft, known: [] }} add="Add an argument" others="usual" />
         )}
       </Form>
     </Dialog>

@@ -1,12 +1,16 @@
 import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { call } from "../api";
-import { Button } from "../controls";
+import { Button, Search } from "../controls";
 import { Dialog, Form } from "../form";
 import type { Poll } from "../poll";
 import { type Column, Table } from "../table";
 import { Gone, Loaded, Section } from "../ui";
 
-/** Listed is a list with a button that adds an item. */
+/** fewRows is the number of rows that a reader takes in without a filter. */
+const fewRows = 10;
+
+/** Listed is a list with a button that adds an item. A long list has a filter, which searches the rows' keys. */
 export function Listed<T>({
   poll,
   title,
@@ -26,12 +30,25 @@ export function Listed<T>({
   empty?: ComponentChildren;
   only?: (row: T) => boolean; // selects the rows
 }) {
+  const [filter, setFilter] = useState("");
+  const matches = (row: T) => rowKey(row).toLowerCase().includes(filter.toLowerCase());
   return (
     <Section title={title} actions={create && <Button onClick={create}>{add}</Button>}>
       <Loaded poll={poll}>
         {(all) => {
           const rows = only ? all.filter(only) : all;
-          return rows.length > 0 ? <Table label={title} columns={columns} rows={rows} rowKey={rowKey} /> : empty;
+          if (rows.length === 0) return empty;
+          const label = `Filter the ${title.toLowerCase()}`;
+          return (
+            <>
+              {(filter || rows.length > fewRows) && (
+                <div class="bar">
+                  <Search placeholder="Filter by name" aria-label={label} value={filter} set={setFilter} />
+                </div>
+              )}
+              <Table label={title} columns={columns} rows={rows.filter(matches)} rowKey={rowKey} />
+            </>
+          );
         }}
       </Loaded>
     </Section>

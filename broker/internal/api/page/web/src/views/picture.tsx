@@ -200,10 +200,8 @@ export function Unbind({
         done={`Unbound “${b.destination}”.`}
         action={async () => {
           const kind = b.destination_type === "queue" ? "q" : "e";
-          await call(
-            "DELETE",
-            `${at`bindings/${b.vhost}/e/${b.source}`}/${kind}/${at`${b.destination}/${b.properties_key}`}`,
-          );
+          const key = b.properties_key.replaceAll(".", "%2E"); // A browser would resolve the keys “.” and “..”.
+          await call("DELETE", at`bindings/${b.vhost}/e/${b.source}/${kind}/${b.destination}/${key}`);
           done();
         }}
       >

@@ -52,6 +52,7 @@ export function Publish({
   const { tell } = useApp();
   const [key, setKey] = useState(routingKey);
   const [body, setBody] = useState("");
+  const [base64, setBase64] = useState(false);
   const headers = useDraft(knownHeaders);
   const more = useDraft(knownProperties);
   const [persistent, setPersistent] = useState(true);
@@ -70,7 +71,7 @@ export function Publish({
         properties,
         routing_key: key,
         payload: body,
-        payload_encoding: "string",
+        payload_encoding: base64 ? "base64" : "string",
       },
     );
     if (!routed) throw new Error("No queue has taken the message: no binding matches.");
@@ -88,6 +89,7 @@ export function Publish({
         <Settings title="Headers" draft={headers} add="Add a header" others="usual" />
         <Settings title="Properties" draft={more} pinned={["content_type"]} add="Add a property" others="refused" />
         <Check label="Persistent" value={persistent} set={setPersistent} />
+        <Check label="Decode Base64" value={base64} set={setBase64} />
       </Form>
     </Dialog>
   );

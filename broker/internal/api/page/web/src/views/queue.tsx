@@ -224,7 +224,7 @@ const consumerColumns: Column<Consumer>[] = [
   { title: "Channel", cell: (c) => <ChannelLink of={c.channel_details} />, wide: true },
   { title: "User", cell: (c) => c.channel_details.user, wide: true },
   { title: "Broker", cell: (c) => c.channel_details.node, wide: true },
-  { title: "Prefetch", number: true, cell: prefetch },
+  { title: "Prefetch", number: true, medium: true, cell: prefetch },
   { title: "Acknowledges", wide: true, cell: (c) => (c.ack_required ? "yes" : "no") },
 ];
 
@@ -241,7 +241,6 @@ function Consumers({ queue: q, changed }: { queue: QueueInfo; changed: () => voi
   const actions: Column<Consumer> = {
     title: "Actions",
     number: true,
-    wide: true,
     cell: ({ channel_details: c }) =>
       (rights.administrates || c.user === rights.user.name) && (
         <Button class="link" onClick={() => close(c)}>
