@@ -36,7 +36,14 @@ func (l *load) loseVolume(pod int) {
 	l.run(fmt.Sprintf("kubectl delete pvc/data-%s pod/%[1]s", podName(pod)))
 	l.awaitRefusal(pod, "mirrormq replace")
 	l.awaitConfirms(0)
-	l.follow("A lost volume", 0, "mirrormq-2", podName(pod), "mirrormq-0", podName((pod+1)%3))
+	other := (pod + 1) % 3
+	l.awaitView(other, func(view apitypes.Cluster) error {
+		if !slices.ContainsFunc(view.Brokers, func(b apitypes.Broker) bool { return b.Name == podName(pod) && b.DataLost }) {
+			return fmt.Errorf("it doesn't show %s without its data", podName(pod))
+		}
+		return nil
+	})
+	l.follow("A lost volume", 0, "mirrormq-2", podName(pod), "mirrormq-0", podName(other))
 	l.settle(3)
 }
 

@@ -239,7 +239,8 @@ func (a *ClusterAdmin) Replace(ctx context.Context, name string) error {
 	id := c.Peers.Incarnation(name)
 	switch {
 	case id == 0:
-		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory", name)
+		return apitypes.Refused("%s can't be reached: start it first, with an empty data directory; "+
+			"if it has just started, try again once mirrormq status shows it WITHOUT ITS DATA", name)
 	case !placement.IsReplacement(id) && c.Peers.Trusted(name):
 		return apitypes.Refused("%s still has its data and is an active member", name)
 	case !placement.IsReplacement(id):
