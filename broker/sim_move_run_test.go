@@ -54,10 +54,10 @@ func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
 func TestSameSeedGivesSameHistoryOfMoves(t *testing.T) {
 	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
-		_, first := moveOften(t, seed, false)
-		if _, again := moveOften(t, seed, false); again != first {
-			t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
-		}
+		mustRepeat(t, seed, func() uint64 {
+			_, hash := moveOften(t, seed, false)
+			return hash
+		})
 	}
 }
 

@@ -94,10 +94,7 @@ func TestSameSeedGivesSameClusterHistory(t *testing.T) {
 		_, hash := simulate(t, seed, drawPlan(seed), 20000)
 		return hash
 	}
-	first := hash(seed)
-	if again := hash(seed); again != first {
-		t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
-	}
+	first := mustRepeat(t, seed, func() uint64 { return hash(seed) })
 	if other := hash(seed + 1); other == first {
 		t.Errorf("seeds %d and %d have the same history, want different ones", seed, seed+1)
 	}

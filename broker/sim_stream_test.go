@@ -32,9 +32,7 @@ func TestSimulatedStreamsKeepTheirMessages(t *testing.T) {
 	testsupport.Long(t)
 	for _, seed := range scaledSeeds(simSeedsPerStreamRun) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			if first, again := playStreams(t, seed), playStreams(t, seed); first != again {
-				t.Errorf("seed %d: histories %016x and %016x, want them equal", seed, first, again)
-			}
+			mustRepeat(t, seed, func() uint64 { return playStreams(t, seed) })
 		})
 	}
 }

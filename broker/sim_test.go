@@ -40,7 +40,7 @@ var (
 
 // The simulation runs a whole cluster in virtual time. The brokers' loops, raft, electors, state
 // machines, dispatchers, gateways, checkpoints and transfers are real. Disks, the network and the
-// clients are simulated. One seed determines the whole run.
+// clients are simulated. One seed determines the whole run; sim_replay_test.go has the exception.
 //
 // One goroutine, the driver, runs the events in order. The brokers' background goroutines live in
 // the same testing/synctest bubble, and run only while the driver sleeps until the next event. All
