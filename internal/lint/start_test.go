@@ -54,7 +54,7 @@ var firstCommands = map[string]struct {
 	"first-program.md: Python":          {1, programsSuite, fromDebian},
 	"first-program.md: Java":            {1, programsSuite, fromDebian},
 	"first-program.md: Node.js":         {1, programsSuite, ""},
-	"first-program.md: C#":              {1, "", "Debian has no .NET, and CI doesn't reach NuGet"},
+	"first-program.md: C#":              {1, programsSuite, "skipped on a machine that doesn't reach NuGet"},
 	"first-program.md: PHP":             {1, programsSuite, fromDebian},
 	"first-program.md: Ruby":            {1, programsSuite, fromDebian},
 	"first-program.md: TLS":             {2, startSuite, ""},

@@ -16,10 +16,10 @@ import (
 )
 
 // These patterns match each library's words for an error. The PHP library says "Unknown error" for
-// any failed TLS handshake, but not for a closed port.
+// any failed TLS handshake, but not for a closed port. The one for C# has the same words for both causes.
 var (
-	unknownCA = regexp.MustCompile(`(?i)unknown authority|certificate verify failed|PKIX path|unable to verify|tls://.*Unknown error`)
-	wrongHost = regexp.MustCompile(`(?i)IP SANs|address mismatch|subject alternative name|altnames|(does|did) not match|tls://.*Unknown error`)
+	unknownCA = regexp.MustCompile(`(?i)unknown authority|certificate verify failed|PKIX path|unable to verify|certificate was rejected|tls://.*Unknown error`)
+	wrongHost = regexp.MustCompile(`(?i)IP SANs|address mismatch|subject alternative name|altnames|(does|did) not match|certificate was rejected|tls://.*Unknown error`)
 )
 
 func TestFirstPrograms(t *testing.T) {
@@ -28,12 +28,12 @@ func TestFirstPrograms(t *testing.T) {
 		t.Run(l.name, func(t *testing.T) {
 			t.Parallel()
 			e := readExample(t, l.name)
-			dir := l.prepare(t, e)
+			dir, environment := l.prepare(t, e)
 			t.Run("plain", func(t *testing.T) {
-				survivesARestart(t, dir, strings.Join([]string{l.environment, "exec " + e.run}, "\n"))
+				survivesARestart(t, dir, strings.Join([]string{environment, "exec " + e.run}, "\n"))
 			})
 			t.Run("TLS", func(t *testing.T) {
-				survivesACrashAndVerifiesCertificates(t, dir, strings.Join([]string{l.environment, e.trust, "exec " + e.run}, "\n"))
+				survivesACrashAndVerifiesCertificates(t, dir, strings.Join([]string{environment, e.trust, "exec " + e.run}, "\n"))
 			})
 		})
 	}
