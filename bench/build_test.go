@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -165,6 +166,20 @@ func TestRoundsAreAddedOnlyWhileAFigureIsUndecided(t *testing.T) {
 			t.Errorf("%s: got %d rounds and error %v, want %d rounds, worse=%v and %q at the end of\n%s", name, done, err, c.rounds, c.worse, c.lastOutput, &out)
 		}
 	}
+}
+
+func TestScenariosThatFailOnlyTogetherFailTheRun(t *testing.T) {
+	peers := []Peer{mirrorMQ(launch.MirrorMQ{Label: "new"}), mirrorMQ(launch.MirrorMQ{Label: "old"})}
+	rounds := func(cpu time.Duration) []report.Report { // They are too few to fail one scenario.
+		return slices.Repeat([]report.Report{{Broker: "old", Measured: time.Second, Confirmed: 100, BrokerCPU: cpu}}, report.RoundsToPass)
+	}
+	reports := [][]report.Report{rounds(2 * time.Second), rounds(time.Second)}
+	var out strings.Builder
+	err := judge(&out, peers, []report.Comparison{{Scenario: "cluster", Reports: reports}, {Scenario: "steady", Reports: reports}}, 2)
+	if !errors.Is(err, report.ErrWorse) {
+		t.Errorf("got the error %v, want %v", err, report.ErrWorse)
+	}
+	testsupport.ExpectText(t, "the output", out.String(), "verdict: WORSE (figures: 2 passed, 1 failed, 2 undecided, 2 unknown)")
 }
 
 func TestARunThatEndsEarlyJudgesItsFinishedScenarios(t *testing.T) {

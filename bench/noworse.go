@@ -17,7 +17,8 @@ func noWorseHelp() string {
 	return "With --no-worse, this build must keep these bounds, as ratios to the other build:\n" + report.Bounds() + ".\n" +
 		"A figure passes or fails once its confidence interval lies on one side of its bound. A\n" +
 		"scenario gets more rounds until all its figures pass, or one fails. After --max-rounds the\n" +
-		"rest are undecided, which doesn't fail the command. By default, these runs are short."
+		"rest are undecided, which doesn't fail the command. A figure also fails if it misses its\n" +
+		"bound in the rounds of all scenarios together. By default, these runs are short."
 }
 
 // prepareForJudging sets the defaults of --no-worse. Many short runs decide sooner than a few long ones, because
@@ -95,9 +96,9 @@ func otherBuilds(peers []Peer) (indexes []int) {
 	return indexes
 }
 
-// judge checks in every scenario that our build is no worse than each other build. Its last lines name the figures
-// that have neither passed nor failed, and count all of them. The argument total is the number of scenarios that
-// were asked for, which is higher than that of the comparisons if an error has ended the run.
+// judge checks in every scenario, and in all of them together, that our build is no worse than each other build. Its
+// last lines name the figures that have neither passed nor failed, and count all of them. The argument total is the
+// number of scenarios that were asked for, which is higher than that of the comparisons if an error has ended the run.
 func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (worse error) {
 	var summary strings.Builder
 	counts := map[report.Outcome]int{}
@@ -114,6 +115,11 @@ func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (
 				}
 			}
 		}
+	}
+	for _, i := range otherBuilds(peers) {
+		failed, err := report.NoWorseTogether(w, finished, i)
+		counts[report.Failed] += failed
+		worse = errors.Join(worse, err)
 	}
 	overall := "no worse"
 	switch {

@@ -109,7 +109,10 @@ func (b bound) judge(samples []float64) Verdict {
 }
 
 // look judges the interval of the samples.
-func (b bound) look(samples []float64) Verdict {
+func (b bound) look(samples []float64) Verdict { return b.lookAtRisk(samples, failRisk) }
+
+// lookAtRisk is like look, with another risk of a wrong failure.
+func (b bound) lookAtRisk(samples []float64, failRisk float64) Verdict {
 	lowRisk, highRisk := failRisk, passRisk
 	if b.least > 0 {
 		lowRisk, highRisk = passRisk, failRisk
@@ -171,10 +174,14 @@ func (v Verdict) row() []string {
 // NoWorse prints c.Verdicts(before) as a table. The error lists each missed bound, and by how much it was missed.
 // An undecided figure is no error.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
+	return c.writeVerdicts(w, before, c.Verdicts(before))
+}
+
+func (c Comparison) writeVerdicts(w io.Writer, before int, verdicts []Verdict) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\n%s, no worse than %s?\n", c.Scenario, c.broker(before))
-	for _, v := range c.Verdicts(before) {
+	for _, v := range verdicts {
 		switch v.Outcome {
 		case NotMeasured:
 			missed = append(missed, v.String())
