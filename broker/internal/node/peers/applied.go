@@ -168,12 +168,18 @@ func (a *AppliedIndexes) AwaitLivingFlushed(ctx context.Context, index uint64) {
 	a.await(ctx, a.flushed, index, a.peers.Working)
 }
 
-// publishing returns the brokers whose clients may publish: all members, and removed brokers that
-// are still connected.
+// publishing returns the brokers whose clients may publish: all members, removed brokers that are still connected, and
+// standbys that still serve. A switch of sites makes the former site's brokers standbys, but each serves its clients
+// until it has learned of that, and has stopped. REQUIRES: mu held.
 func (a *AppliedIndexes) publishing() []string {
 	names := slices.Clone(a.layout.Names())
 	for _, name := range a.peers.Serving() {
 		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	for _, name := range a.layout.Standbys() {
+		if a.phases[name] == PhaseServes && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
@@ -185,10 +191,9 @@ func (a *AppliedIndexes) FlushedEverywhere(index uint64) bool { return len(a.Unf
 
 // Unflushed returns the brokers for which AwaitFlushed would wait.
 func (a *AppliedIndexes) Unflushed(index uint64) []string {
-	names := a.publishing()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.DeleteFunc(names, func(name string) bool { return a.flushed[name] >= index })
+	return slices.DeleteFunc(a.publishing(), func(name string) bool { return a.flushed[name] >= index })
 }
 
 // HasApplied reports whether a broker has announced that it has applied the topology's entry with the given index.
