@@ -33,9 +33,6 @@ type AppliedIndexes struct {
 	byName  map[string]uint64 // each broker's applied index
 	phases  map[string]Phase  // the startup phase that each peer has announced since it last connected
 	flushed map[string]uint64 // each broker's flushed index
-	// serves says whether a broker's last announcement had PhaseServes. Unlike phases, it outlasts a lost connection,
-	// because a partitioned broker keeps its clients.
-	serves map[string]bool
 	// overdue holds, for each broker, the index of the last wait that timed out. AwaitApplied skips a broker whose
 	// applied index is still below that index.
 	overdue map[string]uint64
@@ -56,7 +53,6 @@ func (a *AppliedIndexes) Set(name string, index, flushed uint64, phase Phase) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.byName[name], a.flushed[name], a.phases[name] = index, flushed, phase
-	base.Put(&a.serves, name, phase == PhaseServes)
 	a.changed.Broadcast()
 }
 
@@ -173,8 +169,9 @@ func (a *AppliedIndexes) AwaitLivingFlushed(ctx context.Context, index uint64) {
 }
 
 // publishing returns the brokers whose clients may publish: all members, removed brokers that are still connected, and
-// standbys that may still serve. A switch of sites makes the former site's brokers standbys, but each serves its
-// clients until it has learned of that. Only its start as a standby proves that it has stopped. REQUIRES: mu held.
+// standbys that still serve. A switch of sites makes the former site's brokers standbys, but each serves its clients
+// until it has learned of that, and has stopped. No wait covers a removed broker or a standby that is partitioned: the
+// queue's old group refuses its late publishes. REQUIRES: mu held.
 func (a *AppliedIndexes) publishing() []string {
 	names := slices.Clone(a.layout.Names())
 	for _, name := range a.peers.Serving() {
@@ -183,7 +180,7 @@ func (a *AppliedIndexes) publishing() []string {
 		}
 	}
 	for _, name := range a.layout.Standbys() {
-		if a.serves[name] && !slices.Contains(names, name) {
+		if a.phases[name] == PhaseServes && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

@@ -28,7 +28,7 @@ func TestAMoveWaitsForAStandbyThatStillServes(t *testing.T) {
 	}
 	expect("while the standby serves", "b2")
 	b.applied.PeerDown("b2")
-	expect("while it is partitioned", "b2")
+	expect("after it has stopped")
 	b.applied.Set("b2", 5, 5, PhaseStarts)
 	expect("after its start as a standby")
 }
