@@ -17,7 +17,8 @@ const (
 	checkpointMagic = "MMQC"
 	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
 	// doc.go describes the older ones.
-	checkpointVersion       = 13
+	checkpointVersion       = 14
+	movedAwayVersion        = 14 // the first version with the queues that have moved away
 	copiesVersion           = 13 // the first version with the contents that are copied for a move
 	oldestCheckpointVersion = 6
 	checkpointEnd           = "END\n"
@@ -36,6 +37,7 @@ type Snapshot struct {
 	recipients []entry.SessionID
 	queues     []queueImage
 	copies     []queueImage
+	movedAway  []entry.QueueID
 	entryTimes tableImage[int64]
 	producers  []producerImage
 }
@@ -86,6 +88,7 @@ func (m *Machine) Snapshot() *Snapshot {
 	s := &Snapshot{
 		applied: m.current.index, now: m.current.now, recipients: m.Recipients(),
 		entryTimes: imageOf(&m.entries.times), producers: m.producers.snapshot(), copies: m.copies.snapshot(),
+		movedAway: m.queues.movedAway.snapshot(),
 	}
 	for id, one := range m.sessions.byID {
 		image := sessionImage{id, *one}
@@ -145,6 +148,9 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	if version >= copiesVersion {
 		b = appendCopies(out, b, s.copies)
 	}
+	if version >= movedAwayVersion {
+		b = appendMovedAway(out, b, s.movedAway)
+	}
 	b = s.entryTimes.append(out, b, appendTime)
 	b = binary.AppendUvarint(out.flush(b), uint64(len(s.producers)))
 	for i := range s.producers {
@@ -159,6 +165,8 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 // broker that can read all applied ops can also read the checkpoint.
 func (s *Snapshot) version() byte {
 	switch {
+	case len(s.movedAway) > 0:
+		return movedAwayVersion
 	case len(s.copies) > 0:
 		return copiesVersion
 	case slices.ContainsFunc(s.producers, producerImage.hasQueueWindows):

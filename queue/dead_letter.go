@@ -16,7 +16,8 @@ import "encoding/binary"
 //	the op fails if           no target has taken the letter         any target is full or missing
 //
 // "Full" means at a length limit at which the queue refuses publishes (Settings.Refuses). In both ops, a full or
-// missing target doesn't keep the others from storing the letter.
+// missing target doesn't keep the others from storing the letter. But no target gets an op KeptLetter while one of them is
+// frozen, or has moved away.
 
 // AppendDeadLetter marks the caller's next enqueue as the dead letter of the given death. Each
 // target queue accepts the dead letter once, however often it is retried. The source queue numbers its
@@ -70,6 +71,9 @@ func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
 // and reports it again if the submission is repeated. Otherwise the repetition would have no result, which the source
 // would take for a success.
 func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
+	if m.refuseIfSealed(ordinal, op, fx) {
+		return
+	}
 	failure := OK
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))

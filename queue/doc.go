@@ -443,11 +443,11 @@
 //
 // # Checkpoint
 //
-//	checkpoint = "MMQC" | version(1)=13 | applied index(v) | now(8) |
+//	checkpoint = "MMQC" | version(1)=14 | applied index(v) | now(8) |
 //	             sessions(v) | { session(8) | sequence(v) | seen(8) | refusals }… |
 //	             recipients(v) | session(8)… |
 //	             queues(v)   | queue… | copies(v) | { queue(8) | epoch(v) | messages(v) | message… }… |
-//	             entry times(v) | { index - previous index(v) | batch's now(8) }… |
+//	             moved away(v) | queue(8)… | entry times(v) | { index - previous index(v) | batch's now(8) }… |
 //	             producers(v) | { producer | user size(v) | user | seen(8) | windows }… | "END\n"
 //	windows    = count(v) | { epoch(v) | queue(v), or 0 for all | window }…
 //	queue      = id(8) | settings size(v) | settings | arrived(1) | arrival (optional) | level… |
@@ -483,7 +483,7 @@
 // with priorities, a message may be in an earlier entry than the previous message, so the difference
 // of their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 12 are still in use:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 13 are still in use:
 //
 //	6  has no field "user" in producers; written as long as no producer has a user
 //	7  has no arrivals; written as long as no queue has come from another group
@@ -492,6 +492,7 @@
 //	10 has one window in place of "windows"; written as long as no producer has a window with an epoch
 //	11 has no field "queue" in windows; written as long as no window belongs to one queue
 //	12 has no field "copies"; written as long as no queue is being copied to the group
+//	13 has no field "moved away"; written as long as no move has taken a queue from the group
 //
 // The checkpoint does not store how many messages refer to each entry. That number is recomputed from
 // the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has

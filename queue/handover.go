@@ -104,6 +104,7 @@ func (q *queueState) mayBeVacated() bool { return q.fence.frozen || q.length() =
 func (m *Machine) vacate(q *queueState, fx *Effects) {
 	if q.fence.frozen {
 		fx.Vacated = append(fx.Vacated, q.id)
+		m.queues.movedAway[q.id] = true
 	}
 	m.removeQueue(q, fx)
 }
@@ -162,18 +163,27 @@ func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
 	}
 }
 
-// refuseIfSealed refuses a publish to a frozen queue, or one that a sealed queue would have to remember. It reports
-// whether it did. No other queue gets the publish either, so that the retry reaches each queue once.
+// refuseIfSealed refuses a publish to a queue that is frozen or has moved away, or one that a sealed queue would have to
+// remember. It reports whether it did. No other queue gets the publish either, so that the retry reaches each queue once.
 func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
-		if q != nil && q.fence.sealed && (q.fence.frozen || op.Sequence > 0 || m.keys.hasKey(q, op)) {
+		switch q := m.queues.find(op.QueueAt(i)); {
+		case q == nil && m.queues.movedAway[op.QueueAt(i)]:
+		case q != nil && q.fence.sealed && (q.fence.frozen || m.keys.mustRemember(q, op)):
 			fx.noteRemoved(q.id, figures.Refused, 1)
-			m.sessions.refuse(ordinal, op, Relocating, fx)
-			return true
+		default:
+			continue
 		}
+		m.sessions.refuse(ordinal, op, Relocating, fx)
+		return true
 	}
 	return false
+}
+
+// mustRemember reports whether q would record a sequence number or a deduplication key for a publish. It records
+// neither for a restored message or a dead letter.
+func (dd *deduplicator) mustRemember(q *queueState, op *Op) bool {
+	return !op.Restored.present && !op.kept && (op.Sequence > 0 || dd.hasKey(q, op))
 }
 
 // hasKey reports whether a publish has a deduplication key for q.
@@ -188,10 +198,11 @@ func (dd *deduplicator) hasKey(q *queueState, op *Op) (has bool) {
 // The session remembers that the publish was refused, but not whether the code was Full or Relocating, so this
 // function must guess. A wrong Full could do harm: a full queue with reject-publish-dlx dead-letters a refused
 // message, so the caller may assume that the message was dead-lettered. So the code is Relocating if a target queue
-// may have been sealed, that is, if it has seen a hold since it came to this group.
+// has moved away, or may have been sealed, that is, if it has seen a hold since it came to this group.
 func (qs *queueSet) repeatedRefusal(op *Op) Code {
 	for i := range op.Queues() {
-		if q := qs.find(op.QueueAt(i)); q != nil && q.fence.epoch > q.arrivalEpoch() {
+		id := op.QueueAt(i)
+		if q := qs.find(id); qs.movedAway[id] || (q != nil && q.fence.epoch > q.arrivalEpoch()) {
 			return Relocating
 		}
 	}

@@ -236,8 +236,10 @@ func TestCheckpointsOfUnknownVersionsAreRefused(t *testing.T) {
 	for version := range byte(checkpointVersion + 2) {
 		checkpoint := bytes.Clone(b.Bytes())
 		checkpoint[len(checkpointMagic)] = version
-		if version >= copiesVersion { // The counts before the end are all 0, and this version has one more.
-			checkpoint = slices.Insert(checkpoint, len(checkpoint)-len(checkpointEnd), 0)
+		for _, first := range []byte{copiesVersion, movedAwayVersion} {
+			if version >= first { // The counts before the end are all 0, and this version has one more.
+				checkpoint = slices.Insert(checkpoint, len(checkpoint)-len(checkpointEnd), 0)
+			}
 		}
 		_, err := Restore(bytes.NewReader(checkpoint))
 		if known := version >= 6 && version <= checkpointVersion; known == errors.Is(err, ErrMalformed) {

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"encoding/binary"
+	"maps"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
@@ -18,6 +20,7 @@ import (
 //	                                      HandOver creates the frozen queue, with all its state
 //	                                      Arrived thaws it: B serves the queue
 //	Vacate removes the frozen queue
+//	refuses late publishes: see movedAway
 //
 // A frozen queue delivers nothing, takes no client's publish, and lets no message expire, die or become due. The
 // brokers send it nothing else during a hold. So the state
@@ -167,5 +170,36 @@ func (cs *copies) restore(in *blockReader) {
 		c := cs.held.add(id, Settings{})
 		c.fence.epoch, c.Last = epoch, maxDelayedID
 		cs.entries.restoreMessages(in, c, copiesVersion)
+	}
+}
+
+// movedAway holds the queues that a move has taken from this group, and that have not come back. The group refuses
+// publishes to them. A queue that is merely missing counts as deleted, and a publish to it is confirmed.
+//
+// A move waits until no member has a publish in flight to the old group. But a broker may have been removed, or have
+// become a standby, while it was partitioned. Its publish may arrive at any later time, so the group never forgets an id.
+type movedAway map[entry.QueueID]bool
+
+func (away movedAway) snapshot() []entry.QueueID { return slices.Collect(maps.Keys(away)) }
+
+// appendMovedAway sorts the ids, and appends them to a checkpoint.
+func appendMovedAway(out *blockWriter, b []byte, ids []entry.QueueID) []byte {
+	slices.Sort(ids)
+	b = binary.AppendUvarint(out.flush(b), uint64(len(ids)))
+	for _, id := range ids {
+		b = binary.LittleEndian.AppendUint64(out.flush(b), uint64(id))
+	}
+	return b
+}
+
+// restoreMovedAway reads what appendMovedAway wrote. REQUIRES: the queues are restored.
+func (qs *queueSet) restoreMovedAway(in *blockReader) {
+	for range in.uvarint() {
+		id := entry.QueueID(in.uint64())
+		if in.failed() || qs.movedAway[id] || qs.find(id) != nil {
+			in.fail("queue that has moved away")
+			return
+		}
+		qs.movedAway[id] = true
 	}
 }

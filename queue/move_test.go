@@ -315,26 +315,6 @@ func TestAFrozenQueueChangesNothingByItself(t *testing.T) {
 	}
 }
 
-// The state that the new group has got lacks such a message, and Vacate would drop it.
-func TestAFrozenQueueTakesNoPublish(t *testing.T) {
-	for name, before := range map[string][]byte{
-		"a publish":         nil,
-		"a delayed publish": AppendDelay(nil, Delay{For: time.Hour}),
-	} {
-		g := sideWith(Settings{}, Settings{})
-		g.apply(1, AppendFreeze(nil, 1, 10))
-		payload := AppendSubmission(AppendBatch(nil, 1), 5, 1, enqueueText(before, "a", 2, 1))
-		for attempt := range 2 { // The second attempt repeats a submission whose result was lost.
-			var fx Effects
-			must(g.m.Apply(g.m.Applied()+1, payload, &fx))
-			if got := fx.Results[0].Ops; len(got) != 1 || got[0].Code != Relocating || g.m.entries.references > 0 {
-				t.Errorf("BROKEN PROMISE: %s gets %+v at attempt %d, and %d queues have it; want it refused as relocating",
-					name, got, attempt, g.m.entries.references)
-			}
-		}
-	}
-}
-
 func TestTheTimeOfAHandOverDoesNotCountForAQueue(t *testing.T) {
 	from, to := twoGroups(Settings{Expires: true, MessageTTL: time.Second}, "a")
 	copies, _ := from.freeze(10)

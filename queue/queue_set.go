@@ -9,9 +9,10 @@ import (
 
 // queueSet owns the queues of a group, and finds them by id.
 type queueSet struct {
-	byID     map[entry.QueueID]*queueState
-	lastUsed *queueState // the queue looked up last
-	pools    *tablePools
+	byID      map[entry.QueueID]*queueState
+	lastUsed  *queueState // the queue looked up last
+	pools     *tablePools
+	movedAway movedAway
 }
 
 // tablePools holds spare memory that all queues share. A queue keeps its messages in tables, which are sorted maps
@@ -25,7 +26,7 @@ type tablePools struct {
 }
 
 func newQueueSet(pools *tablePools) queueSet {
-	return queueSet{byID: map[entry.QueueID]*queueState{}, pools: pools}
+	return queueSet{byID: map[entry.QueueID]*queueState{}, pools: pools, movedAway: movedAway{}}
 }
 
 func (qs *queueSet) add(id entry.QueueID, s Settings) *queueState {
@@ -34,6 +35,7 @@ func (qs *queueSet) add(id entry.QueueID, s Settings) *queueState {
 	q.initStream()
 	q.messages.pool = &qs.pools.records
 	qs.byID[id] = q
+	delete(qs.movedAway, id)
 	return q
 }
 

@@ -68,6 +68,9 @@ func (m *Machine) restore(in *blockReader) {
 	if version >= copiesVersion {
 		m.copies.restore(in)
 	}
+	if version >= movedAwayVersion {
+		m.queues.restoreMovedAway(in)
+	}
 	// Read the times of the log entries, from which a queue's TTL counts. Each of those entries must still hold a
 	// message (m.Live).
 	readTable(in, &m.entries.times, m.Live, in.time)

@@ -39,6 +39,9 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		m.enqueueRelocated(op, fx)
 		return
 	}
+	if m.refuseIfSealed(ordinal, op, fx) {
+		return
+	}
 	// Report it if none of the target queues exists. Otherwise a migration would take the message for stored, and ack
 	// it at the source broker.
 	if m.queues.lacksAll(op) {

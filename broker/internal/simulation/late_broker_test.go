@@ -95,6 +95,11 @@ func (c lateBind) openPublisher(socket *stage.Socket) (*amqp091.Channel, error) 
 	if err != nil {
 		return nil, err
 	}
+	return channel, c.preparePublisher(channel)
+}
+
+// preparePublisher binds the older queue, and makes the channel ask for answers.
+func (c lateBind) preparePublisher(channel *amqp091.Channel) (err error) {
 	if c.older != "none" {
 		arguments := amqp091.Table{}
 		if c.older == "weak" {
@@ -104,9 +109,9 @@ func (c lateBind) openPublisher(socket *stage.Socket) (*amqp091.Channel, error) 
 		err = errors.Join(err, channel.QueueBind("older", "", "amq.fanout", false, nil))
 	}
 	if c.asks == "commits" {
-		return channel, errors.Join(err, channel.Tx())
+		return errors.Join(err, channel.Tx())
 	}
-	return channel, errors.Join(err, channel.Confirm(false))
+	return errors.Join(err, channel.Confirm(false))
 }
 
 // begin starts the trouble. The result ends it, after the broker has had time to route a publish.
