@@ -334,3 +334,18 @@ func (d *disaster) checkStuckSwitch() error {
 		expectRefusal("the removal", d.order("remove", stage.Object{"broker": lost}), "if they are lost for good"), // It may name a promotion first.
 		expectRefusal("a promotion", promotion, "mirrormq recover"))
 }
+
+// Regression: if the new site was lost in a switch's last second, a broker that was a standby by then named no way out.
+func TestARemovalAtAStandbyWithoutAMajorityNamesTheWayOut(t *testing.T) {
+	playQuietSites(t, 1, func(d *disaster) []func() error {
+		return []func() error{do((*host).burn, d.active...), d.checkRemovalAtStandby}
+	})
+}
+
+func (d *disaster) checkRemovalAtStandby() error {
+	d.wait(10 * time.Second)
+	removal := d.APIAt(d.standby[0].Broker, http.MethodPost, "cluster/remove", stage.Object{"broker": d.active[0].Name}, nil)
+	return errors.Join(
+		expectRefusal("the removal", removal, "if they are lost for good, run mirrormq promote"),
+		expectRefusal("the removal", removal, `"kind":"no_majority"`))
+}

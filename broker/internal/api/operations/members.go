@@ -59,12 +59,16 @@ func (a *ClusterAdmin) Undrain(ctx context.Context, name string) error {
 
 // Remove implements httpserver.ClusterAdmin.
 func (a *ClusterAdmin) Remove(ctx context.Context, name string) error {
-	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+	err := a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
 		if err := a.checkRemovalLoss(m, name); err != nil {
 			return nil, err
 		}
 		return placement.Drain(m, name, true)
 	})
+	if apitypes.KindOf(err) == apitypes.KindNoMajority {
+		return fmt.Errorf("%w; start those brokers; %s", err, wayOut(a.layout.Members()))
+	}
+	return err
 }
 
 // Resize implements httpserver.ClusterAdmin.
@@ -218,12 +222,18 @@ func (a *ClusterAdmin) checkRemovalLoss(m *memberlist.Members, name string) erro
 	case len(queues) > shown:
 		would += fmt.Sprintf(" and %d more", len(queues)-shown)
 	}
-	wayOut := "continue from a survivor with mirrormq recover"
-	if len(a.layout.Standbys()) > 0 && !m.IsSwitching() {
-		wayOut = "run mirrormq promote --abandon-site at a standby; if no standby is left, " + wayOut
+	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas; %s",
+		name, would, wayOut(m))
+}
+
+// wayOut says what an operator can do if unreachable brokers are gone, and no removal is possible without them.
+func wayOut(m *memberlist.Members) string {
+	const recovery = "continue from a survivor with mirrormq recover"
+	hasStandby := slices.ContainsFunc(m.Brokers, func(b memberlist.Member) bool { return b.State == memberlist.Standby })
+	if hasStandby && !m.IsSwitching() {
+		return "if they are lost for good, run mirrormq promote --abandon-site at a standby; if no standby is left, " + recovery
 	}
-	return fmt.Errorf("%s can't be reached, and removing it would lose %s; most of their replicas are unreachable: start that broker, or other brokers that have replicas; "+
-		"if they are lost for good, %s", name, would, wayOut)
+	return "if they are lost for good, " + recovery
 }
 
 // Replace implements httpserver.ClusterAdmin. It waits until the new broker has joined each of its groups,
