@@ -38,7 +38,7 @@ func (b *Broker) openEventExchange() {
 	create := func() *eventexchange.Exchange {
 		return &eventexchange.Exchange{
 			Runtime: b.runtime(), Broker: b.config.Name, Vhost: b.config.eventVhost(), AsAnnotations: b.config.EventProtocol == eventsAsAnnotations,
-			MaxProperties: b.serverSettings().MaxProperties, Topology: b.metadata, Publisher: b.emitters.newPublisher("event", 0), Place: b.placeOfGroup,
+			MaxProperties: b.config.largestProperties(), Topology: b.metadata, Publisher: b.emitters.newPublisher("event", 0), Place: b.placeOfGroup,
 		}
 	}
 	b.eventExchange = eventexchange.NewSwitch(create, b.metadata.SetWatching)

@@ -29,3 +29,9 @@ func warnOfMessageSize(c Config) {
 			"limit", bytesize.Format(largest), "configured", bytesize.Format(c.MaxMessageSize), "memory needed", bytesize.Format(c.memoryNeeded()))
 	}
 }
+
+// largestProperties returns the size of the largest properties that fit into a content header frame.
+func (c Config) largestProperties() int {
+	const contentHead = 12 // the bytes before the properties
+	return c.FrameMax - contentHead
+}

@@ -145,14 +145,13 @@ func (b *Broker) startSteward(server *mqttserver.Server) {
 
 // serverSettings returns the settings that the servers of all protocols share.
 func (b *Broker) serverSettings() transport.Settings {
-	const contentHead = 12 // the bytes before the properties in a content header frame
 	return transport.Settings{
 		Broker:        b.config.Name,
 		Version:       BuildVersion,
 		Authenticate:  b.authenticateClient,
 		Mechanisms:    b.logins.Mechanisms(),
 		MaxMessage:    int(b.config.largestMessage(machine.Memory())),
-		MaxProperties: b.config.FrameMax - contentHead,
+		MaxProperties: b.config.largestProperties(),
 	}
 }
 
@@ -173,7 +172,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, ConnectionPlaces: limits.Places,
 		DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
-		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.serverSettings().MaxProperties),
+		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.config.largestProperties()),
 		Cluster: messagingCluster{b.cluster.Peers, b.cluster.Statuses, b.cluster.Elections}, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {
