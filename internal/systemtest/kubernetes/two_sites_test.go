@@ -44,9 +44,10 @@ func (p *sitePair) joinValue(release string) string {
 	return "'standby.join=" + strings.Join(addresses, `\,`) + "'"
 }
 
-// at runs a command of mirrormq in a pod.
+// at runs a command of mirrormq in a pod. It lets a slow command finish: an interrupted switch goes
+// on, and the former site then refuses to repeat it.
 func (p *sitePair) at(pod, arguments string) (string, error) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), patience)
 	defer cancel()
 	var complaints strings.Builder
 	c := p.command(ctx, "kubectl exec "+pod+" -- mirrormq "+arguments)
