@@ -39,8 +39,8 @@ func TestACutWaitsForTheEntriesThatItNeeds(t *testing.T) {
 func TestANewStandbysFirstCutIncludesAllThatItHasApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := startStandby(t, Record{})
+		b.name(cutAt(2, 2)) // Its entries are missing, so the standby asks for the next cut before it takes this one.
 		b.receive(4, 4)
-		b.name(cutAt(2, 2))
 		b.name(cutAt(3, 3)) // The standby has asked for this one before it stopped applying.
 		if cut := b.stored().Cut; cut != nil {
 			t.Fatalf("BROKEN PROMISE: the standby has applied 4 entries, and takes the cut %v", cut.Positions)
