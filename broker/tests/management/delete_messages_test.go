@@ -53,7 +53,7 @@ func TestDeletingMessagesSparesAllOthers(t *testing.T) {
 	bt.ExpectAnswer(t, other, bt.Guest, "POST", deletePath, request, 200, `{"messages":3}`)
 	bt.ExpectAnswer(t, other, bt.Guest, "POST", deletePath, request, 200, `{"messages":0}`)
 	expectCounts(t, c.Brokers[leader], "q", figures.Removed{figures.Purged: 3}, figures.Fates{})
-	bt.ExpectAnswer(t, c.Brokers[leader], bt.Guest, "GET", "events?search=guest+messages.purged", "", 200, "messages=3")
+	expectHistory(t, c.Brokers[leader], bt.Guest, "search=guest+messages.purged", "messages.purged q guest 127.0.0.1 HTTP messages=3")
 	bt.Must(t, held.Nack(false, true))
 	got := bodiesOf(drainQueue(t, ch, "q"))
 	if want := "[urgent 2 held a c e]"; fmt.Sprint(got) != want {
