@@ -2,6 +2,7 @@ package management
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 const keptTrace = "message-traces/%2f/t"
@@ -157,7 +159,12 @@ func TestATraceShowsOnlyWhatItsViewerMayRead(t *testing.T) {
 			t.Errorf("%s has the trace's stream, want it hidden: %s", path, answer)
 		}
 	}
-	bt.ExpectAnswer(t, b, bt.Guest, "GET", "events", "", 200, "trace.started")
+	wait.Until(t, "the trace's entry in the history", func() error {
+		if history := bt.Request(t, b, bt.Guest, "GET", "events", "", 200); !strings.Contains(history, "trace.started") {
+			return fmt.Errorf("got %s, want trace.started", history)
+		}
+		return nil
+	})
 	if saved := bt.BackupOf(t, b, ""); bytes.Contains(saved, []byte(stream)) || !bytes.Contains(saved, []byte("theirs")) {
 		t.Error("want a backup with the queues, and without the trace")
 	}
