@@ -133,6 +133,22 @@ func (w *peerPath) choose(now time.Time) uint8 {
 	return w.via
 }
 
+// loseRoute records that the direct route has closed. If the route was broken already, and the peer's hellos
+// have come through relays since, the detour needs no further proof. It takes the relay of the latest hello.
+//
+// The route of a crashed peer works until it closes. Such a peer gets no detour, and so is down at once.
+func (w *peerPath) loseRoute(now time.Time) {
+	if !w.isBroken(now) || w.others.IsZero() {
+		return
+	}
+	latest := w.mutual
+	for n, relayed := range w.by {
+		if relayed.After(latest) {
+			w.via, latest = uint8(n), relayed
+		}
+	}
+}
+
 // relays chooses up to maxRelays of the candidates for a hello. It prefers the first ones that deliver the
 // peer's hellos, so that both ends settle on the same relays. Until one does, it tries all in turn.
 func (w *peerPath) relays(now time.Time, candidates []uint8) (chosen []uint8) {

@@ -226,3 +226,45 @@ func TestAPeerBehindACutStaysDownUntilTheDetourIsInUse(t *testing.T) {
 		t.Error("a removed broker is the relay again, want no detour")
 	}
 }
+
+// A peer that is down loses its clients' unacked messages, so a cut link must not take it down.
+func TestALostRouteTakesAPeerDownUnlessARelayReachesIt(t *testing.T) {
+	type hello struct {
+		ms  int // since the last mutual hello
+		via uint8
+	}
+	for name, c := range map[string]struct {
+		hellos []hello
+		lostMs int
+		relay  string // empty if the peer must be down
+	}{
+		"it has crashed":                       {nil, 50, ""},
+		"it has been silent":                   {nil, 900, ""},
+		"it has crashed after a relayed hello": {[]hello{{10, 2}}, 50, ""},
+		"it has crashed after a pause":         {[]hello{{800, 2}, {810, noDetour}}, 900, ""},
+		"a relay reaches it":                   {[]hello{{400, 2}, {1500, 2}}, 1550, "b3"},
+		"the relay is late":                    {[]hello{{400, 2}}, 1550, "b3"},
+		"two relays are late":                  {[]hello{{400, 2}, {500, 3}}, 1550, "b4"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRecorder()
+			config := newCluster(t, 4, nil).configs["b1"]
+			config.Handler, config.Detours = r, func() bool { return true }
+			b := newBackbone(config.withDefaults())
+			m, began := newMembership(b), time.Now().Add(firstDetourAfter)
+			at := func(ms int) time.Time { return began.Add(time.Duration(ms) * time.Millisecond) }
+			m.markBusy(began)
+			for _, h := range append([]hello{{0, noDetour}}, c.hellos...) {
+				m.handle(event{
+					kind: eventHello, peer: 1, epoch: 7, heard: b.epoch, pair: b.roster().pairs[1],
+					direct: h.via == noDetour, via: h.via,
+				}, at(h.ms))
+			}
+			m.handle(event{kind: eventUnreachable, peer: 1}, at(c.lostMs))
+			isDown, relay := r.count("down", "b2") > 0, b.Detour("b2")
+			if wantDown := c.relay == ""; isDown != wantDown || relay != c.relay {
+				t.Errorf("b2 is down: %t, and has the relay %q; want %t and %q", isDown, relay, wantDown, c.relay)
+			}
+		})
+	}
+}

@@ -179,15 +179,7 @@ func (m *membership) handle(e event, now time.Time) {
 			c.out.probeIfOpen(e.peer)
 		}
 	case eventUnreachable:
-		if m.b.detours.has(e.peer) {
-			return // The event is about the direct route and predates the detour.
-		}
-		c := p.unreachable()
-		if c.down {
-			m.b.redialSoon(e.peer)
-		}
-		m.apply(e.peer, c, "its route is lost")
-		m.leaveAcked(e.peer)
+		m.loseRoute(e.peer, now)
 	case eventAlert:
 		m.quiet.alertUntil = now.Add(alertFor)
 		m.updateQuiet(now, 0)
@@ -196,6 +188,25 @@ func (m *membership) handle(e event, now time.Time) {
 	case eventLeft:
 		m.leaveAcked(e.peer)
 	}
+}
+
+// loseRoute is called when the direct route to a peer has closed. The peer is down, unless a relay reaches it.
+func (m *membership) loseRoute(n uint8, now time.Time) {
+	p := &m.peers[n]
+	if p.up && !m.b.detours.has(n) {
+		// On a busy machine, the proof of a detour can take longer than a silent route stays open.
+		m.path(n).loseRoute(now)
+		m.choosePath(n, now)
+	}
+	if m.b.detours.has(n) {
+		return
+	}
+	c := p.unreachable()
+	if c.down {
+		m.b.redialSoon(n)
+	}
+	m.apply(n, c, "its route is lost")
+	m.leaveAcked(n)
 }
 
 // apply carries out a change of a peer's state.

@@ -114,7 +114,8 @@ func start(t *testing.T, brokers int) *bed {
 	return b
 }
 
-func (b *bed) start(config testcluster.Config) {
+// startBrokers starts a cluster without queues and clients.
+func (b *bed) startBrokers(config testcluster.Config) {
 	b.t.Helper()
 	config.Binary, config.Dir = systemtest.Binary(b.t), b.t.TempDir()
 	if *watch {
@@ -127,6 +128,13 @@ func (b *bed) start(config testcluster.Config) {
 		b.t.Fatal(err)
 	}
 	b.t.Cleanup(b.cluster.Close)
+}
+
+func (b *bed) start(config testcluster.Config) {
+	b.t.Helper()
+	b.startBrokers(config)
+	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
+	defer cancel()
 	for _, at := range b.cluster.Brokers {
 		queue := "of " + at.Name
 		b.must(declare(at, queue))

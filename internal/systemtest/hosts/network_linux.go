@@ -120,6 +120,14 @@ func (n *Network) Cut(a, b int) error { return errors.Join(n.Lose(100, a, b), n.
 // Heal restores the link between two hosts.
 func (n *Network) Heal(a, b int) error { return errors.Join(n.Lose(0, a, b), n.Lose(0, b, a)) }
 
+// Disconnect closes the TCP connections between two hosts at both ends, as their timeouts would.
+func (n *Network) Disconnect(a, b int) error {
+	return run(
+		fmt.Sprintf("ip netns exec %s ss --tcp --kill dst %s", n.hosts[a].name, n.hosts[b].address),
+		fmt.Sprintf("ip netns exec %s ss --tcp --kill dst %s", n.hosts[b].name, n.hosts[a].address),
+	)
+}
+
 // dial connects from the host. It switches the thread to the host's namespace for the call, because a
 // socket stays in the namespace of the thread that created it.
 func (h *host) dial(ctx context.Context, protocol, address string) (net.Conn, error) {
@@ -157,7 +165,7 @@ func missing() string {
 	if os.Getuid() != 0 {
 		return "root"
 	}
-	for _, tool := range []string{"ip", "nft", "tc"} {
+	for _, tool := range []string{"ip", "nft", "ss", "tc"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return tool
 		}
