@@ -26,7 +26,7 @@ const (
 	// On a busy machine hellos are late on every path, and each change of path breaks the lanes.
 	busyProvedAfter = 2 * time.Second
 	busyFor         = 10 * time.Second
-	// directFor is how long the direct route must work before it is used again.
+	// directFor is how long the direct route must work before it replaces a relay that works too.
 	directFor = time.Second
 	// firstDetourAfter is how long a newly started broker tries only direct routes. Each route is
 	// dialed about once a second.
@@ -118,11 +118,12 @@ func (w *peerPath) isBroken(now time.Time) bool { return now.Sub(w.mutual) > det
 
 // choose returns the relay to use for the peer, or noDetour for the direct route.
 func (w *peerPath) choose(now time.Time) uint8 {
+	hasWorkingRelay := w.via != noDetour && now.Sub(w.by[w.via]) <= detourAfter
 	switch {
-	case !w.isBroken(now) && (w.via == noDetour || now.Sub(w.since) > directFor):
+	case !w.isBroken(now) && (!hasWorkingRelay || now.Sub(w.since) > directFor):
 		w.via = noDetour
 	case w.via == noDetour && !w.isDetourProved(now):
-	case w.via == noDetour || now.Sub(w.by[w.via]) > detourAfter:
+	case !hasWorkingRelay:
 		for n := range w.by { // If no relay works, keep the last one: the direct route is no better.
 			if now.Sub(w.by[n]) <= detourAfter {
 				w.via = uint8(n)

@@ -29,6 +29,9 @@ func TestPathUsesARelayWhileTheDirectRouteIsCut(t *testing.T) {
 		"the route is cut in one direction":      {{2000, noDetour, true, noDetour}, {2200, noDetour, false, noDetour}, {2310, 3, false, noDetour}, {2510, 3, false, 3}},
 		"the first relay is lost":                {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2600, 4, false, 3}, {2701, noHello, false, 4}, {4000, noHello, false, 4}},
 		"the route recovers briefly":             {{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, 3, false, 3}, {2900, 3, false, 3}, {3100, noDetour, true, 3}},
+		"the relay is lost as the route recovers": {
+			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2700, noDetour, true, 3}, {2701, noHello, false, noDetour},
+		},
 		"the route stays recovered": {
 			{2200, 3, false, noDetour}, {2400, 3, false, 3}, {2500, noDetour, true, 3}, {2690, 3, true, 3}, {2750, noDetour, true, 3}, {2980, 3, true, 3}, {3000, noDetour, true, 3}, {3250, 3, true, 3},
 			{3290, noDetour, true, 3}, {3501, noDetour, true, noDetour},
