@@ -45,5 +45,19 @@ func (c *connection) checkAfterPause(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
+// reasonOfCancel returns why the connection has lost its consumer of a queue. A takeover can cancel that consumer
+// before this broker's topology shows the new holder. So reasonOfCancel first catches up, with an empty commit.
+// Safe from any goroutine.
+func (c *connection) reasonOfCancel(queue string) *mqtt.Error {
+	if err := c.server.Sessions.Record(context.Background(), nil); err != nil { // Record bounds the wait.
+		return reasonOf(err)
+	}
+	if !c.holdsSession() {
+		return errTakenOver
+	}
+	const why = "the queue %q is deleted, or an acknowledgement is overdue, or another consumer has the queue"
+	return mqtt.Errorf(mqtt.AdministrativeClose, why, queue)
+}
+
 // hasGivenUp reports whether the client has closed its socket, and has sent nothing after CONNECT.
 func (c *connection) hasGivenUp() bool { return len(c.Input.Unread()) == 0 && c.Socket.HasHungUp() }

@@ -177,8 +177,8 @@ func (sink) AppendPiece(dst, rest []byte, limit int) ([]byte, int) {
 // This method and the next call fail in a new goroutine, because package messaging holds its lock on the output here,
 // and fail needs that lock.
 func (s sink) AppendCancelled(dst []byte, queue string) []byte {
-	const why = "the queue %q is deleted, or an acknowledgement is overdue, or another consumer has the queue"
-	go s.ch.conn.fail(mqtt.Errorf(mqtt.AdministrativeClose, why, queue))
+	c := s.ch.conn
+	go func() { c.fail(c.reasonOfCancel(queue)) }()
 	return dst
 }
 
