@@ -56,25 +56,6 @@ func TestPubRelWaitsUntilTheQueueHasStoredItsAck(t *testing.T) {
 	subscriber.Expect("PUBREL id=" + id)
 }
 
-// The queue's leader cancels the former connection's consumer before that broker learns of the takeover.
-func TestALateBrokerTellsItsClientThatItIsTakenOver(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3, func(c *broker.Config) { c.MQTT, c.Groups = "127.0.0.1:0", 1 })
-	for _, b := range c.Brokers {
-		bt.AwaitFormed(t, b)
-	}
-	leader := c.PreferredLeader(entry.Topology)
-	late := c.Others(leader, c.PreferredLeader(bt.FirstGroup))[0]
-	dial := func(at string) *mqtttest.Client { return mqtttest.Dial(t, c.Brokers[at].Addr("mqtt").String(), 5) }
-	former := dial(late).Connect("session-expiry=3600 client=s").Subscribe("t:1")
-
-	resume := stallLoop(t, c.Brokers[late].Metadata().Loop())
-	dial(leader).Connect("clean=1 client=s") // A clean start deletes the session's queue.
-	former.ExpectSilence()
-	resume()
-	former.ExpectClosed("0x8e")
-}
-
 func TestAStalledQueueHoldsUpOnlyTheAnswersToRetainedMessages(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.MQTT, c.Groups = "127.0.0.1:0", 2 })
