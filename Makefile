@@ -18,7 +18,7 @@ SEED ?= 0
 SEEDS ?= 300
 STEPS ?= 60000
 # make upgrade and make no-worse: the commit of the last release.
-export LAST_RELEASE ?= 957cd180
+export LAST_RELEASE ?= 41d4bf9c
 # make released: the name of MIRRORMQ's release. SETS selects data sets, such as SETS=backup.
 RELEASE ?=
 # make packages: the package kinds and platforms. Add tool-sources if you distribute image-rabbitmq.

@@ -8,13 +8,13 @@ import (
 )
 
 // Version is the version of this source code. BuildVersion adds the tag or commit that was built.
-const Version = "0.7.0-dev"
+const Version = "0.8.0-dev"
 
 // modulePath is the module path in go.mod.
 const modulePath = "github.com/mirrormq/mirrormq"
 
 // BuildVersion is the version that clients, the HTTP API and metrics see. It is either a release's
-// tag, or Version followed by the commit, as in 0.7.0-dev+86c43418ed5e. The suffix ".dirty" marks a
+// tag, or Version followed by the commit, as in 0.8.0-dev+86c43418ed5e. The suffix ".dirty" marks a
 // build with uncommitted changes. A program that embeds a broker may set BuildVersion before the
 // first broker starts.
 //

@@ -109,7 +109,8 @@ import (
 //	    a standby's cut that needs later entries (entry.Cut.Needs)
 //	    the refusal of brokers that prove no secret on external NATS, and the file of those that have proved it
 //	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoints 13 and 14
-const FormatLevel = 7
+//	8   release 0.8.0
+const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
 //
