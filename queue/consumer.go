@@ -22,7 +22,9 @@ type Consumer struct {
 	Queue        entry.QueueID
 	NoAck        bool
 	Exclusive    bool
-	OfLink       bool   // a link's consumer: when its channel ends, the requeue raises no delivery count
+	OfLink       bool   // a link's consumer, or a visitor: when its channel ends, the requeue raises no delivery count
+	IsVisitor    bool   // its leaving ends an auto-delete queue only if that is empty: see entry.VisitorKey
+	IsOnlooker   bool   // a visitor whose leaving ends no queue
 	Prefetch     uint32 // limit on unacked deliveries, or 0 for none; ignored with NoAck
 	MaxUnwritten uint32 // limit on deliveries that are not yet written to the client, or 0 for none
 	Priority     int32  // consumers with a higher priority are served first

@@ -202,6 +202,7 @@ func (ch *Channel) Close(answer Encode) {
 	c.submitter.flush()
 	done := ch.begin()
 	ch.state.Store(channelClosed)
+	ch.noteOrderlyClose()
 	// The release below requeues each message that its group has not settled. A no-ack message is settled only when the
 	// writer reports it as written. So wait for those reports, or a message that the client has would be requeued.
 	if ch.withoutAcks {

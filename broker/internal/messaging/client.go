@@ -76,6 +76,7 @@ type clientInfo struct {
 	essential    bool
 	isLink       bool // the client says that it is a link, of this cluster or another
 	isLocalLink  bool // the client is a link that runs on this broker
+	isVisitor    bool // the end of its channels counts against no delivery limit: see entry.VisitorKey
 	bridge       bool // the client is a migration of this broker: see bridged.go
 }
 
@@ -91,6 +92,7 @@ func newClientInfo(client *Client, peer Peer) clientInfo {
 	}
 	_, remote := peer.Addresses()
 	info.isLink = info.properties[entry.LinkProperty] == true
+	info.isVisitor = info.properties[entry.VisitorKey] == true
 	info.isLocalLink = info.inProcess && remote.Network() == entry.LinkNetwork
 	info.bridge = info.isLocalLink && info.properties[entry.BridgeProperty] == true
 	return info

@@ -133,6 +133,9 @@ func (c *Connection) ReleaseInOrder() (mayAnswer bool) {
 	ctx, cancel := c.service.releaseContext()
 	defer cancel()
 	channels := c.channels.all()
+	for _, ch := range channels {
+		ch.noteOrderlyClose()
+	}
 	c.Release()
 	c.cpu.releaseDuring(func() { mayAnswer = awaitAllAcks(ctx, channels) })
 	if !mayAnswer {

@@ -42,6 +42,8 @@ type consumer struct {
 	channelQueue *channelQueue
 	noAck        bool
 	exclusive    bool
+	isVisitor    bool // see entry.VisitorKey
+	isOnlooker   bool // see entry.OnlookerKey
 	isAnnounced  bool // the ClientObserver knows it; the outbox's lock guards the field
 	prefetch     uint32
 	arguments    amqp.Table
@@ -121,6 +123,8 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.perConsumer.Load(), arguments: keptArguments(m.Arguments),
 		identities: identitiesFor(m.Arguments), stream: stream,
 	}
+	s.isOnlooker = m.Arguments[entry.OnlookerKey] == true
+	s.isVisitor = s.isOnlooker || m.Arguments[entry.VisitorKey] == true
 	s.channelQueue.window = s.newWindow()
 	if stream != nil {
 		// The stream protocol gets whole chunks, and never acks them.
@@ -192,7 +196,9 @@ func (s *consumer) spec() queue.Consumer {
 	return queue.Consumer{
 		ID: s.id, Channel: s.channel.id, Queue: s.queue.ID, NoAck: s.noAck, Exclusive: s.exclusive,
 		Prefetch: s.prefetch, MaxUnwritten: uint32(s.maxUnwritten), Priority: s.priority(),
-		OfLink:       c.isLink,
+		OfLink:       c.isLink || s.isVisitor,
+		IsVisitor:    s.isVisitor,
+		IsOnlooker:   s.isOnlooker,
 		NeedsDurable: c.isLink || s.identities != nil,
 		Pulls:        s.channel.pull != nil && s.stream == nil,
 	}

@@ -1,6 +1,9 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // A closing channel may hold messages that its client has never seen. They are still in the outbox, or they are held
 // back by a prefetch that several consumers share, or by the flow control of AMQP 1.0. The close requeues them. If
@@ -16,6 +19,14 @@ import "github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 // open, so the queue could deliver them to it again.
 func (ch *Channel) ReleaseAtClose() { ch.releases = true }
 
+// noteOrderlyClose is called when the client itself closes the channel or its connection. A client may have declared
+// that it reports each failure before that: see entry.ReleaseOnCloseProperty.
+func (ch *Channel) noteOrderlyClose() {
+	if ch.conn.properties[entry.ReleaseOnCloseProperty] == true {
+		ch.ReleaseAtClose()
+	}
+}
+
 // failedDeliveries returns the channel's deliveries that count as failed: the unacked ones,
 // and those that only the open transaction has settled. It costs O(unacked).
 func (ch *Channel) failedDeliveries() gateway.Failed {
@@ -23,7 +34,7 @@ func (ch *Channel) failedDeliveries() gateway.Failed {
 		return nil
 	}
 	failed := gateway.Failed{} // A nil set would stand for all messages.
-	if ch.releases {
+	if ch.releases || ch.conn.isVisitor {
 		return failed
 	}
 	add := func(d unackedDelivery) {

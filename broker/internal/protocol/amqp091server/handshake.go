@@ -92,6 +92,7 @@ func serverProperties(c Config) amqp.Table {
 			"per_consumer_qos":             true,
 			"direct_reply_to":              true,
 			"mirrormq_named_readers":       true,
+			entry.ReleaseCapability:        true,
 		},
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.

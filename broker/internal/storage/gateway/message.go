@@ -155,7 +155,7 @@ func (m *Message) Append(dst []byte) []byte {
 	for _, n := range [...]uint64{
 		uint64(m.Group), m.Term, m.Call, uint64(m.Session), m.seq, uint64(m.quorum), uint64(m.Channel), uint64(m.Queue),
 		uint64(m.Consumer.ID), uint64(m.Consumer.Channel), uint64(m.Consumer.Queue),
-		flagBits(m.Consumer.NoAck, m.Consumer.Exclusive, m.Consumer.OfLink),
+		flagBits(m.Consumer.NoAck, m.Consumer.Exclusive, m.Consumer.OfLink, m.Consumer.IsVisitor, m.Consumer.IsOnlooker),
 		uint64(m.Consumer.Prefetch), uint64(m.Consumer.MaxUnwritten), uint64(uint32(m.Consumer.Priority)), m.Consumer.Precedence, m.n, m.m, m.code,
 	} {
 		dst = binary.AppendUvarint(dst, n)
@@ -240,6 +240,7 @@ func ParseMessage(b []byte) (*Message, error) {
 	c.ID, c.Channel, c.Queue = queue.ConsumerID(r.Uvarint()), queue.ChannelID(r.Uvarint()), entry.QueueID(r.Uvarint())
 	bits := r.Uvarint()
 	c.NoAck, c.Exclusive, c.OfLink = bits&1 != 0, bits&2 != 0, bits&4 != 0
+	c.IsVisitor, c.IsOnlooker = bits&8 != 0, bits&16 != 0
 	c.Prefetch, c.MaxUnwritten, c.Priority = uint32(r.Uvarint()), uint32(r.Uvarint()), int32(uint32(r.Uvarint()))
 	c.Precedence = r.Uvarint()
 	m.n, m.m, m.code = r.Uvarint(), r.Uvarint(), r.Uvarint()

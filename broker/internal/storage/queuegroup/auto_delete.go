@@ -76,7 +76,8 @@ type autoDelete struct {
 	deletions   *Deletions
 	metadata    Metadata
 
-	unconsumed queueTimers // the timers of stored auto-delete queues without consumers
+	unconsumed queueTimers            // the timers of stored auto-delete queues without consumers
+	outlasted  map[entry.QueueID]bool // queues in memory that an ordinary consumer has left to others: see visitors.go
 }
 
 // noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a resuming
@@ -89,7 +90,7 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 	}
 	a.unconsumed.forget(c.Queue)
 	// Record the first consumer in the log. An auto-delete queue that has never had one is not deleted.
-	if !info.Settings.HadConsumer {
+	if !info.Settings.HadConsumer && !c.IsVisitor {
 		a.replica.OwnOps = queue.AppendNoteConsumer(a.replica.OwnOps, c.Queue)
 	}
 	// A session that is not ready is resuming, so its broker may have been paused or partitioned: see resumeGrace.
@@ -106,7 +107,7 @@ func (a *autoDelete) knowsAllConsumers(q entry.QueueID) bool {
 // hasLeft reports whether a consumer has ended by its client's choice, and nobody is expected to come back.
 func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
 	// A shovel or a federation link replaces its consumer when it changes its broker.
-	isOfClient := !c.OfLink && !c.isCarrier()
+	isOfClient := (!c.OfLink || c.IsVisitor) && !c.isCarrier()
 	// noteConsumer and expectReconnects set graceEnd.
 	return how == byClient && isOfClient && a.replica.Time() >= c.graceEnd
 }
@@ -144,6 +145,7 @@ func (a *autoDelete) watchQueue(q entry.QueueID) {
 func (a *autoDelete) applied(fx *queue.Effects) {
 	for _, q := range fx.Deleted {
 		a.unconsumed.forget(q)
+		delete(a.outlasted, q)
 	}
 	for _, q := range fx.Created {
 		a.watchQueue(q)
@@ -213,11 +215,28 @@ func (a *autoDelete) mayEnd(id entry.QueueID) bool {
 func (a *autoDelete) consumerGone(c *consumer, how parting, done func()) {
 	a.ttl.used(c.Queue)
 	a.recorder.Changes.Note(c.Queue)
-	info, there := a.replica.State.Queue(c.Queue)
-	wasLast := there && a.replica.Dispatcher.Consumers(c.Queue) == 0
 	switch {
-	case !wasLast || a.replica.Loop.Err() != nil:
+	case !a.hasNoConsumer(c.Queue):
+		a.noteOutlasted(c)
 		done()
+	case c.IsVisitor:
+		a.lastVisitorGone(c, how, done)
+	default:
+		a.lastConsumerGone(c, how, done)
+	}
+}
+
+// hasNoConsumer reports whether a queue still exists in this running group, and has no consumer.
+func (a *autoDelete) hasNoConsumer(q entry.QueueID) bool {
+	_, there := a.replica.State.Queue(q)
+	return there && a.replica.Dispatcher.Consumers(q) == 0 && a.replica.Loop.Err() == nil
+}
+
+// lastConsumerGone ends an auto-delete queue, or lets it wait for a new consumer. REQUIRES: hasNoConsumer.
+func (a *autoDelete) lastConsumerGone(c *consumer, how parting, done func()) {
+	delete(a.outlasted, c.Queue)
+	info, _ := a.replica.State.Queue(c.Queue)
+	switch {
 	case !info.Settings.AutoDelete:
 		a.leaveToTopology(c.Queue, done)
 	case a.knowsAllConsumers(c.Queue) && a.hasLeft(c, how):
