@@ -104,7 +104,7 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if err := p.checkProperties(properties); err != nil {
 		return err
 	}
-	if properties, err = p.takeOptions(properties); err != nil {
+	if err := p.takeOptions(properties); err != nil {
 		return err
 	}
 	var extraKeys, bcc []string // the further routing keys in CC and BCC, and those in BCC alone
@@ -131,26 +131,26 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	return nil
 }
 
-// takeOptions reads the headers that are options for the broker, such as the producer's sequence number. It returns the
-// properties without the producer's headers, if the broker itself has set those.
-func (p *Publisher) takeOptions(properties amqp.RawProperties) (amqp.RawProperties, error) {
+// takeOptions reads the headers that are options for the broker, such as the producer's sequence number.
+func (p *Publisher) takeOptions(properties amqp.RawProperties) error {
 	c, options := p.parts, &p.incoming.Options
 	if err := p.incoming.parseOptions(c.broker.quorums.Load(), properties); err != nil {
-		return nil, err
+		return err
 	}
 	if c.isLink { // After the confirm, a link acks the message at its source, so no failover may undo the publish.
 		options.MinQuorum = c.broker.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
-	// A consumer may publish the message again with all its headers. It would then lose the message as a duplicate,
-	// although it never chose to use producers.
-	if options.Sequence > 0 && c.producers.isNamedByBroker(options.Producer) {
-		return c.rewriter.withoutProducer(properties), nil
-	}
-	return properties, nil
+	return nil
 }
 
 // storedForm returns the properties as the queues store them. REQUIRES: the publish has its final route.
 func (p *Publisher) storedForm(properties amqp.RawProperties, sections []byte, bcc []string) amqp.RawProperties {
+	// A consumer may publish a result with the properties that it has received. With the producer's headers, the
+	// result would be dropped as a retry. An unroutable message keeps them, because they tell its producer which
+	// publish is returned.
+	if p.incoming.Options.Sequence > 0 && len(p.incoming.Route.Targets) > 0 {
+		properties = p.parts.rewriter.withoutProducer(properties)
+	}
 	if p.isBridged() {
 		properties = p.takeBridgeHeader(properties) // Restore the message's original exchange, key and delivery count.
 	}

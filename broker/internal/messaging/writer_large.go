@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -91,6 +92,7 @@ func (d *delivery) isEncoded(content *entry.Content) bool {
 // the result takes the body's place, so that it is sent in pieces. load also returns the body as it is stored.
 func (w *writer) load(d *delivery) (content entry.Content, stored []byte, err error) {
 	content, err = w.content(d)
+	content.Properties = queueargs.WithoutProducer(content.Properties)
 	stored = content.Body
 	if err != nil || !d.isEncoded(&content) {
 		return content, stored, err

@@ -176,3 +176,27 @@ func TestLargeSectionsAreNoPartOfATracedBody(t *testing.T) {
 		t.Errorf("the copy has %d bytes, want only the body", len(d.Body))
 	}
 }
+
+// A receiver that sends a message on is no producer that retries, whichever section has named the producer.
+func TestAReceivedMessageNamesNoProducer(t *testing.T) {
+	_, old, c := start(t)
+	s, r := c.sender("/queues/q"), c.receiver("/queues/q", azure.ReceiverOptions{})
+	for _, sent := range []*azure.Message{
+		{Annotations: azure.Annotations{"x-producer": "p", "x-producer-sequence": int64(1)}, ApplicationProperties: map[string]any{"own": "kept"}},
+		{ApplicationProperties: map[string]any{"x-producer": "p", "x-producer-sequence": int64(2), "own": "kept"}},
+	} {
+		sent.Properties, sent.Data = &azure.MessageProperties{Subject: new("s")}, [][]byte{[]byte("m")}
+		bt.Must(t, s.Send(c.context(), sent, nil))
+		bt.Must(t, s.Send(c.context(), sent, nil)) // This one is a retry.
+		got := c.next(r)
+		bt.Must(t, r.AcceptMessage(c.context(), got))
+		bt.Must(t, s.Send(c.context(), got, nil))
+		again := c.next(r)
+		bt.Must(t, r.AcceptMessage(c.context(), again))
+		bare := []any{again.Properties, again.ApplicationProperties, again.Data}
+		if want := []any{sent.Properties, map[string]any{"own": "kept"}, sent.Data}; !reflect.DeepEqual(bare, want) {
+			t.Errorf("got %v, want %v", bare, want)
+		}
+	}
+	old.ExpectEmpty("q")
+}

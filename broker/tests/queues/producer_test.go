@@ -141,7 +141,30 @@ func TestAProducersHeadersAreChecked(t *testing.T) {
 	}
 }
 
-// A dead letter keeps its producer's headers, but doesn't count as a duplicate.
+// A worker that knows nothing of producers publishes each result with the properties that it has received.
+func TestAWorkerThatPassesPropertiesOnIsNoProducer(t *testing.T) {
+	t.Parallel()
+	_, address := bt.StartBroker(t, func(c *broker.Config) { c.Groups = 1 })
+	p := bt.NewProducer(t, address, "p")
+	p.Declare("results", nil)
+	for _, kind := range []string{"quorum", "stream"} {
+		p.Declare(kind, amqp091.Table{"x-queue-type": kind})
+		bt.Must(t, p.Qos(10, 0, false))
+		orders := p.Subscribe(kind)
+		p.Name = kind
+		p.PublishSequences(kind, 1, 2, 3)
+		for range 3 {
+			d := bt.Next(t, orders)
+			if d.Headers["a"] != "b" || d.Headers["z"] != int32(1) {
+				t.Errorf("%s: the headers are %v, want the publisher's own among them", kind, d.Headers)
+			}
+			p.PublishConfirmed("results", amqp091.Publishing{Headers: d.Headers, Body: d.Body})
+		}
+		p.ExpectSequences("results", 1, 2, 3)
+	}
+}
+
+// A dead letter doesn't count as a duplicate of its own publish.
 func TestDeadLetterIsNotTreatedAsDuplicate(t *testing.T) {
 	t.Parallel()
 	_, address := bt.StartBroker(t)
@@ -204,6 +227,11 @@ func TestReturnedPublishDoesNotUseUpItsSequence(t *testing.T) {
 	if n := len(returns); n != 2 {
 		t.Errorf("%d messages were returned, want 2", n)
 	}
+	returned := <-returns
+	if returned.Headers["x-producer-sequence"] != int64(1) {
+		t.Errorf("the returned message has the headers %v, want its sequence number among them", returned.Headers)
+	}
+	returns <- returned
 	p.Declare("q", nil)
 	put()
 	put()

@@ -18,7 +18,7 @@ const maxAnnotatedProperties = 120 << 10
 // and must not change the message's route or history.
 func MayAnnotate(key []byte, v amqp10.Value) bool {
 	switch string(key) {
-	case annotationDeaths, headerDeliveries, HeaderMQTT, "x-producer", "x-producer-sequence", "x-received-from":
+	case annotationDeaths, headerDeliveries, HeaderMQTT, headerProducer, headerSequence, "x-received-from":
 		return false
 	}
 	if isReserved(key) || isBrokers(key) || bytes.HasPrefix(key, []byte("x-mirrormq-")) {

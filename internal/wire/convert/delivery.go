@@ -102,6 +102,10 @@ func (e *encoder) appendOwnAnnotations(dst []byte, annotations amqp10.Value) (ou
 		switch header {
 		case annotationExchange, annotationRoutingKey, AnnotationOriginal:
 			continue
+		case headerProducer, headerSequence:
+			if e.delivers {
+				continue
+			}
 		case headerDeliveries:
 			if e.history.Returns > 0 {
 				continue

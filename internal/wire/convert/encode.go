@@ -30,6 +30,9 @@ func AppendAMQP10(dst []byte, m *Message) []byte {
 func (e *encoder) appendHead(dst []byte, m *Message, keepOriginal bool) ([]byte, Gaps) {
 	sent, isSent := m.original()
 	dst = e.appendAnnotations(e.appendHeader(dst), m, &sent, isSent, keepOriginal)
+	if isSent && e.delivers {
+		return appendWithoutProducer(dst, sent.before), sent.gaps
+	}
 	if isSent {
 		return append(dst, sent.before...), sent.gaps
 	}

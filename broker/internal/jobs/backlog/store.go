@@ -26,6 +26,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -188,6 +189,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 				return part, err
 			}
 			content = queue.Annotated(content, m.Annotations)
+			content.Properties = queueargs.WithoutProducer(content.Properties)
 			m.Redelivered = m.Redelivered || content.IsInherited
 			if (matcher.matches(&content) && !fn(m, &content)) || time.Now().After(until) {
 				return part, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -44,6 +45,7 @@ func (s *Store) eachInStream(ctx context.Context, q *topology.Queue, wanted Sele
 			c, rest = chunks.Split(rest)
 			for offset, stored := range c.Messages(from) {
 				m := decoder.Decode(stored, -1)
+				m.Properties = queueargs.WithoutProducer(m.Properties)
 				content := entry.Content{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: m.Properties, Body: m.Body}
 				part.Next, part.Looked = entry.MessageID(offset+1), part.Looked+1
 				var one queue.Browsed

@@ -137,6 +137,15 @@ func AppendWithoutProducer(dst []byte, properties amqp.RawProperties) []byte {
 	return properties.AppendWithout(dst, producerKey, sequenceKey, entry.ChecksumHeader)
 }
 
+// WithoutProducer returns a stored message's properties without the headers of an idempotent producer. Only releases
+// before 0.8.0 have stored those, so WithoutProducer allocates only for their messages.
+func WithoutProducer(properties amqp.RawProperties) amqp.RawProperties {
+	if !bytes.Contains(properties, []byte(sequenceKey)) {
+		return properties
+	}
+	return AppendWithoutProducer(nil, properties)
+}
+
 // AppendProducerSequence appends the op that makes the following enqueue op idempotent. It appends
 // nothing for a publish without a producer.
 func (o *PublishOptions) AppendProducerSequence(ops []byte, vhost, user string) []byte {
