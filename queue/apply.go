@@ -68,6 +68,7 @@ func (m *Machine) applySubmission(fx *Effects) error {
 		fx.Results = append(fx.Results, Result{Session: b.Session, Seq: b.Seq, Duplicate: true, Ops: fx.opsFrom(first)})
 		return nil
 	}
+	m.current.refusing = m.current.refusing[:0]
 	for ordinal := 0; b.NextOp(op); ordinal++ {
 		if op.Kind == SettleIfStored && hasFailure(fx.opsFrom(first)) {
 			m.sessions.refuse(ordinal, op, Skipped, fx)
@@ -236,6 +237,9 @@ func (m *Machine) remove(q *queueState, first, last uint64, fx *Effects) {
 		q.ages = nil
 	}
 	q.removeBodySizes(first, last)
+	if q.raised != (raisedLimits{}) {
+		q.raised.lower(q)
+	}
 }
 
 // countDelivery adds one to a message's delivery count. It never raises the count to droppedCount, the special

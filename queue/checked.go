@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"hash/crc32"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -72,7 +73,7 @@ func (w *dedupWindow) hasPublish(op *Op) bool {
 		return true
 	}
 	known := w.checksums[op.Sequence-1]
-	return known == 0 || known == op.checksum
+	return known == 0 || known == op.checksum || known == op.recordedChecksum()
 }
 
 // addPublish records that a publish was enqueued. REQUIRES: op.Sequence is not below the window.
@@ -84,7 +85,18 @@ func (w *dedupWindow) addPublish(op *Op) {
 	if missing := int(op.Sequence) - len(w.checksums); missing > 0 {
 		w.checksums = append(w.checksums, make([]uint32, missing)...)
 	}
-	w.checksums[op.Sequence-1] = op.checksum
+	w.checksums[op.Sequence-1] = op.recordedChecksum()
+}
+
+// recordedChecksum returns the checksum that a window keeps for a publish. A window covers all queues of the group. But
+// an operator may move a message to one queue, and after a failure to another, and it is no duplicate there. So the
+// record of a move also depends on its target. A move has had a LimitRule since format level 8. The records
+// of earlier moves have the plain checksum, and count for every target.
+func (o *Op) recordedChecksum() uint32 {
+	if o.limitRule == OverflowAsSet {
+		return o.checksum
+	}
+	return max(crc32.Update(o.checksum, crc32.IEEETable, o.queues), 1)
 }
 
 // appendChecksums encodes a window's checksums, which stand before its other fields. They begin with the marker 0.

@@ -19,10 +19,11 @@ const (
 	sectionTracked
 	sectionStream
 	sectionStreamEpochs
-	sectionFence       = 8
-	sectionAnnotations = 9
-	sectionStreamCut   = 10
-	sectionAges        = 11
+	sectionFence        = 8
+	sectionAnnotations  = 9
+	sectionStreamCut    = 10
+	sectionAges         = 11
+	sectionRaisedLimits = 12
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -61,6 +62,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.ages != nil {
 		sections = append(sections, agesSection{imageOf(q.ages)})
+	}
+	if q.raised != (raisedLimits{}) {
+		sections = append(sections, q.raised)
 	}
 	return sections
 }
@@ -108,6 +112,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			q.restoreCut(in)
 		case sectionAges:
 			q.restoreAges(in)
+		case sectionRaisedLimits:
+			q.raised.restore(in)
 		default:
 			in.fail("tag of a section")
 		}

@@ -149,6 +149,8 @@ const (
 	Copy     Kind = 65
 	Freeze   Kind = 66
 	HandOver Kind = 67
+	// Limited precedes an enqueue, and says what happens if a queue has no room for it. See limit_rule.go.
+	Limited Kind = 68
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -160,7 +162,7 @@ func (k Kind) String() string {
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
 		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored",
-		"copy", "freeze", "hand-over"}
+		"copy", "freeze", "hand-over", "limited"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

@@ -11,6 +11,8 @@ type currentEntry struct {
 	index uint64
 	now   int64 // the leader's time from the batch, in Unix nanoseconds; it never decreases
 	batch Batch
+	// refusing lists the queues that have refused an enqueue of the current submission with the rule RefuseIfFull.
+	refusing []entry.QueueID
 }
 
 // contentOf returns the encoded content of an enqueue. It points into the entry's payload.
@@ -35,9 +37,16 @@ func (e *currentEntry) bodySizeOf(op *Op) uint32 {
 	return bodySize(e.contentOf(op))
 }
 
-// findsFull reports whether an enqueue meets a length limit at which the queue refuses publishes.
+// findsFull reports whether an enqueue meets a limit at which the queue refuses it.
 func (e *currentEntry) findsFull(q *queueState, op *Op) bool {
-	return q.settings.Refuses() && q.full(e.bodySizeOf(op))
+	switch op.limitRule {
+	case RefuseIfFull:
+		return e.lacksRoom(q, op)
+	case ExceedIfFull:
+		return false
+	default:
+		return q.settings.Refuses() && q.full(e.bodySizeOf(op))
+	}
 }
 
 // orderKeyOf returns the hash of the key by which q orders an enqueue's message. The key is the value of the header

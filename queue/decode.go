@@ -59,6 +59,7 @@ type Op struct {
 	delayOffset   int // where Delay.For is in the payload, if there is a delay
 	Restored      restoredFields
 	Former        entry.MessageID // the id in the queue's former group; 0 unless the message was relocated
+	limitRule     LimitRule
 	exchanges     []DeduplicatingExchange
 	deduplication deduplicationCache
 
@@ -215,7 +216,7 @@ func (b *Batch) NextSubmission() bool {
 // Some kinds are only prefixes, which add fields to the enqueue that follows. NextOp reads them with that enqueue, in
 // this order. Brackets mark an optional part:
 //
-//	publish = [origin] [Deduplicated] [Delayed | Dated] [Prioritized] (Enqueue | EnqueueExpiring)
+//	publish = [origin] [Deduplicated] [Limited] [Delayed | Dated] [Prioritized] (Enqueue | EnqueueExpiring)
 //	origin  = [Tracked | Checked | ForEachQueue] (ProducerSequence | UserProducerSequence)
 //	        | [Retried] (Restored | Relocated)
 //	        | DeadLetter | KeptLetter
@@ -232,7 +233,7 @@ func (b *Batch) NextOp(op *Op) bool {
 	op.Kind = b.nextKind
 	r.Take(1)
 	switch op.Kind {
-	case Enqueue, EnqueueExpiring, Deduplicated, Delayed, Dated, Prioritized:
+	case Enqueue, EnqueueExpiring, Deduplicated, Limited, Delayed, Dated, Prioritized:
 		op.readEnqueue(r)
 	case ProducerSequence, UserProducerSequence, Restored, Relocated, DeadLetter, KeptLetter, Retried, Tracked, Checked, ForEachQueue:
 		op.readOrigin(r)
@@ -333,12 +334,16 @@ func readSequence(r *varint.Reader) uint64 {
 	return n
 }
 
-// readEnqueue reads an enqueue, and the ops Deduplicated, Delayed, Dated and Prioritized that may precede it. Each
-// of those steps ends by reading the next op's kind into o.Kind.
+// readEnqueue reads an enqueue, and the ops Deduplicated, Limited, Delayed, Dated and Prioritized that may precede it.
+// Each of those steps ends by reading the next op's kind into o.Kind.
 func (o *Op) readEnqueue(r *varint.Reader) {
 	o.exchanges = nil
 	if o.Kind == Deduplicated {
 		o.readDeduplicated(r)
+	}
+	o.limitRule = OverflowAsSet
+	if o.Kind == Limited {
+		o.readLimitRule(r)
 	}
 	o.Delay.For, o.delayOffset = 0, r.Offset()
 	if o.Kind == Delayed || o.Kind == Dated {

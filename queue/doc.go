@@ -83,6 +83,7 @@
 //	a publish reaches its queues                    enqueue.go: Machine.enqueue
 //	a policy changes a queue's settings             policy.go: Machine.applyConfigure
 //	a full queue refuses a publish                  overflow.go: Machine.refuses
+//	a tool's message meets a limit                  limit_rule.go
 //	a producer's repeated publish is recognized     producer.go: producers.isNew
 //	a consumer is given the next message            deliver.go: Dispatcher.DispatchPending
 //	a consumer can receive, or is skipped           consumer.go: consumer.canReceive
@@ -254,6 +255,7 @@
 //	ForEachQueue         63 | an op 10 or 19
 //	SettleIfStored       64 | queue(8) | ranges
 //	Copy, Freeze and HandOver, 65 to 67: see move.go
+//	Limited              68 | rule(1) | an op 1, 9, 16, 29 or 39; comes after Deduplicated
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -264,8 +266,7 @@
 // Content is an encoded entry.Content; an enqueue to several queues of the group carries
 // it once. The batch's time, now(8), is the leader's clock in nanoseconds of the Unix epoch. A message
 // may have its own expiration, and its queue may have a TTL. The message expires at the batch's time
-// plus the smaller of the two.
-// An empty payload is an empty batch (raft's own entries at the start of a term).
+// plus the smaller of the two. An empty payload is an empty batch (raft's own entries at the start of a term).
 //
 // # Producers
 //
@@ -404,9 +405,8 @@
 // Only a message's body counts towards a byte limit.
 //
 // The machine remembers each session's refused publishes (the last 1024 runs of consecutive ops), so
-// that a resubmission gets the same results. If a resubmitted publish is older than that record and
-// may have hit a full queue, it is reported as refused, even if it was enqueued. This is allowed
-// because a refusal does not promise that the message is in no queue.
+// that a resubmission gets the same results. If a resubmitted publish is older than that record and may have hit a full
+// queue, it is reported as refused, even if it was enqueued. A refusal does not promise that no queue has the message.
 //
 // # Delayed retry
 //
@@ -462,6 +462,7 @@
 //	section 8  = epoch(v) | flags(1): 1 sealed, 2 frozen
 //	section 9  = annotated messages(v) | { id - previous id(v) | size(v) | entry.Annotations }…
 //	section 11 = ages(v) | { id - previous id(v) | ready since(8) }…
+//	section 12 = raised limit of messages, or 0(v) | raised limit of bytes, or 0(v)
 //	received   = forgotten(8) | streams(v) |
 //	             { stream(8) | latest(8) | runs(v) | { first(v) | last - first(v) }… }…
 //	arrival    = number(8) | since(8) | flags(1): 1 all have arrived, 2 delayed ones will come,
@@ -494,7 +495,6 @@
 //	12 has no field "copies"; written as long as no queue is being copied to the group
 //	13 has no field "moved away"; written as long as no move has taken a queue from the group
 //
-// The checkpoint does not store how many messages refer to each entry. That number is recomputed from
-// the messages, so it can't disagree with them. The checkpoint has no checksum, because its file has
-// one.
+// The checkpoint does not store how many messages refer to each entry. That number is recomputed from the
+// messages, so it can't disagree with them. The checkpoint has no checksum, because its file has one.
 package queue

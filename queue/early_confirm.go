@@ -43,11 +43,11 @@ func (qs *queueSet) hasAllOf(op *Op, suits func(*queueState) bool) bool {
 	return true
 }
 
-// hasCondition reports whether an op can fail in a queue that exists and has no limit.
+// hasCondition reports whether an op can fail in a queue that exists, and whose settings refuse nothing.
 func (op *Op) hasCondition() bool {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring:
-		return op.Sequence > 0 // A producer's sequence number may be too old.
+		return op.Sequence > 0 || op.limitRule == RefuseIfFull // A producer's sequence number may be too old.
 	case AppendClaimed:
 		return len(op.name) > 0 // Another client may have claimed the producer's name.
 	case SettleIfStored, RestoreStream, InEpoch:

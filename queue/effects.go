@@ -115,7 +115,7 @@ const (
 	NoQueue         // a deletion, Purge, EndDelays: there is no such queue; enqueue: none of its queues exists
 	NotEmpty        // Delete with IfEmpty, DeleteEmpty: the queue has messages; DeleteOwn: others have published to it
 	TooOld          // enqueue: the producer's sequence is too old to check for a duplicate
-	Full            // enqueue: a queue with RejectPublish or RejectPublishDLX is full and refused the message; dead letter: no queue took it
+	Full            // enqueue: a full queue has refused the message; dead letter: no queue took it
 	Relocating      // EndDelays: the delayed messages are on their way to another group; enqueue: a queue is sealed
 	Replaced        // TakeOver, HandOver, InEpoch: the queue does not have the epoch of the op's relocation
 	Skipped         // SettleIfStored: an earlier op of the submission has failed, so the messages stay

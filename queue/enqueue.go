@@ -106,6 +106,9 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 		return
 	}
 	fx.Enqueued = true
+	if op.limitRule == ExceedIfFull {
+		defer q.raised.raise(q)
+	}
 	if op.Delay.For > 0 && deliveries != droppedCount {
 		m.delays.delay(q, op, deliveries, fx)
 		fx.notePut(q.id, entry.MessageID(q.delayed.last), op)

@@ -38,6 +38,9 @@ func sampleOps() []byte {
 	ops = AppendEnqueueExpiring(AppendProducerSequence(ops, "", "u", []byte("other"), maxSequence), 0, []entry.QueueID{2}, 0)
 	ops = AppendEnqueueExpiring(AppendPriority(AppendDelay(ops, Delay{For: time.Second, Stamp: 5}), 1), time.Second, []entry.QueueID{2, 4}, 0)
 	ops = AppendDue(append(ops, delayedOps(2, time.Millisecond, 2, 4)...), 2, 1)
+	for _, rule := range []LimitRule{ExceedIfFull, RefuseIfFull} {
+		ops = enqueueText(AppendLimitRule(ops, rule), "l", 2, 3)
+	}
 	ops = appendSampleMove(ops)
 	ops = AppendRemember(withKey(append(ops, through("x", 9, 1)...), "a", 1), &SeenKeys{1, "y", []SeenKey{{KeyHash{1}, time.Second}}}, 0)
 	ops = append(AppendDepart(AppendDie(ops, 1, Rejected, 7, 1, one(3)), 6, 99), letter(Death{7, 3, 1}, 1, 2, 3)...)

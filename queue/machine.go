@@ -65,6 +65,9 @@ type queueState struct {
 	// many more messages the consumers could receive.
 	unacked  totals
 	capacity uint64
+	// raised holds the limits of a drop-head queue that a tool has filled beyond its own: see limit_rule.go.
+	raised raisedLimits
+
 	arrival  *arrival // nil unless the queue was relocated here from another group
 	dropped  bool     // some message might have the count droppedCount; stays true if the settings change
 	departed bool     // the queue was relocated, and its messages are copied to its next group

@@ -64,12 +64,12 @@ func (ur *unackedReports) subtractBytes(dq *dispatchQueue, id uint64) {
 func (dq *dispatchQueue) tooLong() bool {
 	room := dq.extraRoom()
 	counted := totals{dq.ready(), dq.state.bodyBytes - dq.unackedBytes}.minus(room.messages, room.bytes)
-	return dq.state.settings.exceededBy(counted.messages, counted.bytes)
+	return dq.state.raised.exceededBy(&dq.state.settings, counted)
 }
 
 // checkLength adds a drop-head queue to the list for dropHeads, if the queue is too long.
 func (rm *remover) checkLength(dq *dispatchQueue) {
-	if dq.state.settings.dropsHead() && !dq.overLength && dq.tooLong() {
+	if dq.state.settings.DropsHead() && !dq.overLength && dq.tooLong() {
 		dq.overLength = true
 		rm.overLength = append(rm.overLength, dq)
 	}

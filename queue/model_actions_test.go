@@ -67,6 +67,7 @@ func (w *model) drawOp(t *rapid.T) modelOp {
 		}
 		o.priority = uint8([]int{0, 0, 1, 2, 7}[die(t, 5)])
 		o.content = strings.Repeat("x", die(t, 200))
+		o.rule = []LimitRule{OverflowAsSet, OverflowAsSet, OverflowAsSet, RefuseIfFull, ExceedIfFull}[die(t, 5)]
 		w.drawProducer(t, &o)
 	case Settle, Requeue, Drop:
 		o.ranges = ranges()

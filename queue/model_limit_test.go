@@ -73,10 +73,25 @@ func (q *modelQueue) refuses(size int) bool {
 	return (s.LimitsLength && ready+1 > s.MaxLength) || (s.LimitsBytes && bytes+uint64(size) > s.MaxBytes)
 }
 
+// refusesOp reports whether a queue refuses an enqueue under the enqueue's rule.
+func (w *model) refusesOp(id entry.QueueID, o modelOp) bool {
+	q := w.queues[id]
+	if o.rule != RefuseIfFull {
+		return o.rule == OverflowAsSet && q.refuses(len(o.content))
+	}
+	bytes := uint64(len(o.content))
+	for _, m := range q.messages {
+		bytes += q.bodySize(m)
+	}
+	s := q.settings
+	wouldDrop := s.Overflow == DropHead && s.exceededBy(uint64(len(q.messages))+1, bytes)
+	return wouldDrop || q.refuses(len(o.content)) || (s.Expires && s.MessageTTL == 0) || w.refusing[id]
+}
+
 // full reports whether any target queue refuses an enqueue.
 func (w *model) full(o modelOp) bool {
 	for _, id := range o.queues {
-		if q := w.queues[id]; q != nil && q.refuses(len(o.content)) {
+		if q := w.queues[id]; q != nil && w.refusesOp(id, o) {
 			return true
 		}
 	}
@@ -92,10 +107,13 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 		q := w.queues[id]
 		switch {
 		case q == nil:
-		case !q.refuses(len(o.content)):
+		case !w.refusesOp(id, o):
 			if o.sequence == 0 {
 				w.put(id, o, ref, fx)
 			}
+		case o.rule == RefuseIfFull:
+			w.refusing[id] = true
+			fx.noteRemoved(id, figures.Refused, 1)
 		case q.settings.Overflow == RejectPublishDLX:
 			r.Ops[len(r.Ops)-1].N++
 			m := w.put(id, o, ref, fx)
@@ -129,7 +147,7 @@ func (w *model) repeatResult(ordinal int, o modelOp, r *Result) {
 // dropHead removes the oldest messages of a queue that is too long.
 func (w *dispatchModel) dropHead(q entry.QueueID) {
 	info, _ := w.m.Queue(q)
-	if !info.Settings.dropsHead() {
+	if !info.Settings.DropsHead() {
 		return
 	}
 	for _, m := range w.ready(q) {

@@ -23,6 +23,7 @@ type model struct {
 	queues     map[entry.QueueID]*modelQueue
 	// producers lists the producers in the order in which they will be forgotten.
 	producers []*modelProducer
+	refusing  map[entry.QueueID]bool // the queues that have refused an op of this submission by the rule RefuseIfFull
 }
 
 type modelQueue struct {
@@ -82,12 +83,14 @@ type modelOp struct {
 	bytes    int64
 	capacity uint64
 	priority uint8
+	rule     LimitRule
 }
 
 func (o modelOp) append(dst []byte) []byte {
 	if o.sequence > 0 {
 		dst = AppendProducerSequence(dst, "/", o.user, []byte(o.producer), o.sequence)
 	}
+	dst = AppendLimitRule(dst, o.rule)
 	if o.priority > 0 {
 		dst = AppendPriority(dst, o.priority)
 	}
@@ -198,6 +201,7 @@ func (w *model) apply(index uint64, now int64, subs []modelSubmission, contents 
 	w.forget()
 	for _, s := range subs {
 		r := Result{Session: s.session, Seq: s.seq}
+		w.refusing = map[entry.QueueID]bool{}
 		if last, known := w.sessions[s.session]; known && s.seq <= last {
 			r.Duplicate = true
 		} else if s.session != 0 {

@@ -2,7 +2,9 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -238,6 +240,7 @@ func (mv Moving) sections(ages *table[int64]) (sections []section) {
 	if ages.live > 0 {
 		sections = append(sections, agesSection{imageOf(ages)})
 	}
+	slices.SortFunc(sections, func(a, b section) int { return cmp.Compare(a.tag(), b.tag()) })
 	return sections
 }
 

@@ -30,8 +30,8 @@ func (s *Settings) limited() bool { return s.LimitsLength || s.LimitsBytes }
 // Refuses reports whether publishes to the queue may be refused.
 func (s *Settings) Refuses() bool { return s.limited() && s.Overflow != DropHead }
 
-// dropsHead reports whether the oldest messages leave the queue when it is too long.
-func (s *Settings) dropsHead() bool { return s.limited() && s.Overflow == DropHead }
+// DropsHead reports whether the oldest messages leave the queue when it is too long.
+func (s *Settings) DropsHead() bool { return s.limited() && s.Overflow == DropHead }
 
 // dropsMessages reports whether the queue may contain messages that are marked as dropped.
 func (s *Settings) dropsMessages() bool { return s.limited() && s.Overflow != RejectPublish }
@@ -167,7 +167,10 @@ func (q *queueState) drop(r entry.Range) {
 
 // overflow handles a message for a full queue. It reports whether the queue keeps the message for dead-lettering.
 func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
-	if q.settings.Overflow != RejectPublishDLX {
+	if op.limitRule == RefuseIfFull {
+		m.current.noteRefusing(q)
+	}
+	if q.settings.Overflow != RejectPublishDLX || op.limitRule == RefuseIfFull {
 		fx.noteRemoved(q.id, figures.Refused, 1)
 		fx.Losses.turnedAway(m.current.index, q.id, op, figures.Refused)
 		return false
@@ -181,7 +184,7 @@ func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 func (m *Machine) refuses(op *Op) bool {
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
-		if q == nil || !q.settings.Refuses() || !q.full(m.current.bodySizeOf(op)) {
+		if q == nil || !m.current.findsFull(q, op) {
 			continue
 		}
 		// A duplicate is recognized by its deduplication key, by the queue's record of tracked publishes, or by its

@@ -62,6 +62,7 @@ func (m *Machine) applyConfigure(q *queueState, op *Op, fx *Effects) error {
 	}
 	// Forget the deduplication keys that have no meaning under the new settings.
 	q.forgetObsoleteKeys(next.Deduplication)
+	q.raised.follow(&before, &next)
 	q.settings = next
 	// The new limits on size and age may remove a stream's oldest segments.
 	if q.stream != nil {

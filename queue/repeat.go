@@ -68,7 +68,7 @@ func (r repeatedOp) answerPublish(ps *producers, qs *queueSet, fx *Effects) {
 	case p != nil && p.below(op.Sequence):
 		p.refuse(r.ordinal, op, fx)
 	case p != nil: // The publish was enqueued.
-	case r.refused || (r.forgotten && !op.Restored.present): // No limit applies to a restored message.
+	case r.refused || (r.forgotten && op.mayMeetLimit()):
 		fx.report(r.ordinal, op, qs.repeatedRefusal(op))
 	case qs.lacksAll(op):
 		fx.report(r.ordinal, op, NoQueue)

@@ -18,11 +18,11 @@ type restoredFields struct {
 }
 
 // AppendRestored appends a delivery count and a redelivered flag from a backup. They apply to the
-// message that the caller enqueues next. Length limits never refuse the message, because it was in
-// its queues before. The op needs format level 1 or higher.
+// message that the caller enqueues next. Length limits refuse the message only under the rule
+// RefuseIfFull, because it was in its queues before. The op needs format level 1 or higher.
 //
 // A message that is marked as dropped (Backlogged.Dropped) was only waiting to be dead-lettered. A RejectPublishDLX
-// queue again holds it for that. A drop-head queue makes it ready, and drops any excess again.
+// queue again holds it for that. A drop-head queue makes it ready.
 func AppendRestored(dst []byte, of *Backlogged) []byte {
 	// The special delivery count droppedCount marks a message as dropped.
 	deliveries := uint64(of.Deliveries)
@@ -47,6 +47,7 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 	if m.queues.lacksAll(op) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
+	isRefused := false
 	for i := range op.Queues() {
 		q := m.queues.find(op.QueueAt(i))
 		if q == nil {
@@ -56,6 +57,11 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		// Only a queue with RejectPublishDLX keeps the mark "dropped". In any other queue, the message becomes ready.
 		if deliveries == droppedCount && (!q.settings.limited() || q.settings.Overflow != RejectPublishDLX) {
 			deliveries = 0
+		}
+		if op.limitRule == RefuseIfFull && deliveries != droppedCount && m.current.lacksRoom(q, op) {
+			isRefused = true
+			m.overflow(q, op, fx)
+			continue
 		}
 		m.put(q, op, deliveries, fx)
 		if op.Restored.redelivered && op.Delay.For == 0 {
@@ -67,4 +73,10 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 			l.RedeliverTo = max(l.RedeliverTo, l.Last)
 		}
 	}
+	if isRefused {
+		m.sessions.refuse(ordinal, op, Full, fx)
+	}
 }
+
+// mayMeetLimit reports whether a length limit may refuse an enqueue.
+func (o *Op) mayMeetLimit() bool { return !o.Restored.present || o.limitRule == RefuseIfFull }

@@ -60,6 +60,9 @@ type StreamSettings struct {
 // Enabled reports whether the settings make a stream.
 func (s StreamSettings) Enabled() bool { return s.SegmentBytes > 0 }
 
+// LimitsBytes reports whether the settings make a stream that removes segments because of its size.
+func (s StreamSettings) LimitsBytes() bool { return s.Enabled() && s.MaxBytes < math.MaxUint64 }
+
 // streamState is the extra state of a stream.
 type streamState struct {
 	chunks.Stream

@@ -149,6 +149,9 @@ func (t *Tail) store(ordinal int, op *Op, fx *Effects) error {
 		t.grown[op.Queue] = true
 		return t.machine.applyOp(ordinal, op, fx)
 	}
+	if op.limitRule == RefuseIfFull {
+		op.limitRule = ExceedIfFull
+	}
 	for i := range op.Queues() {
 		id := op.QueueAt(i)
 		t.grown[id] = true

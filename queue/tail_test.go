@@ -89,7 +89,7 @@ func (l *tailLog) applyNext(m *Machine, op []byte) *Effects {
 func TestATailHasARuleForEveryKindOfOp(t *testing.T) {
 	prefixes := []Kind{
 		ProducerSequence, UserProducerSequence, Prioritized, Restored, Relocated, DeadLetter, KeptLetter, Delayed, Dated,
-		Retried, Deduplicated, Tracked, Checked, ForEachQueue,
+		Retried, Deduplicated, Tracked, Checked, ForEachQueue, Limited,
 	}
 	for number := range 256 {
 		kind := Kind(number)

@@ -32,6 +32,10 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 	origin, in, c := amqp.RawTable(field.Bytes), &p.incoming, p.parts
 	count, _ := origin.Lookup("deliveries")
 	deliveries, _ := count.Integer()
+	rule, _ := origin.Lookup("limit-rule")
+	if n, isSet := rule.Integer(); isSet {
+		in.Options.LimitRule = queue.LimitRule(n)
+	}
 	var settings queue.Settings
 	var deduplicates bool
 	c.broker.topology.View(func(s *topology.State) {
@@ -39,10 +43,10 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 			settings, deduplicates = queueargs.Settings(q), q.Deduplication().Header != ""
 		}
 	})
-	// A full queue must not refuse the message: the bridge would retry, and reject-publish-dlx would dead-letter a
-	// copy each time. Nor may a queue drop the message because it knows the message's deduplication key. So the
-	// message is enqueued as a restored one, like a message from a backup. That op skips both checks, and also
-	// carries the delivery count. A restored message doesn't inherit its queue's TTL, so the op has to carry that too.
+	// A queue must not drop the message because it knows the message's deduplication key. Without a limit rule, a full
+	// queue must not refuse it either: the bridge would retry, and reject-publish-dlx would dead-letter a copy each
+	// time. So the message is enqueued as a restored one, like a message from a backup. That op skips both checks, and
+	// also carries the delivery count. A restored message doesn't inherit its queue's TTL, so the op has to carry that too.
 	if deliveries > 0 || settings.Refuses() || deduplicates {
 		in.Options.Sequence = 0 // The op of a restored message can't have a producer's sequence number.
 		in.Options.Restored = &queueargs.Restored{

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/budget"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -60,11 +61,22 @@ func checkExpiration(s string) error {
 	return amqp.PreconditionFailed("invalid expiration '%s': %s", s, why)
 }
 
+// takeLimitHeader returns the properties without entry.WithinLimitsHeader.
+func (p *Publisher) takeLimitHeader(properties amqp.RawProperties) (amqp.RawProperties, error) {
+	var level uint64
+	p.parts.broker.topology.View(func(s *topology.State) { level = s.FormatLevel() })
+	if level < topology.LimitRuleLevel {
+		return nil, amqp.PreconditionFailed("the header %s needs format level %d: upgrade all brokers first", entry.WithinLimitsHeader, topology.LimitRuleLevel)
+	}
+	r := &p.parts.rewriter
+	return keepSmall(&r.limit, properties.AppendWithout(r.limit[:0], entry.WithinLimitsHeader)), nil
+}
+
 // rewriter changes the properties of a connection's publishes, in memory that it reuses. Each method's result is valid
 // until the next call of that method. The reader owns the rewriter.
 type rewriter struct {
-	// Each method has a buffer of its own, because one publish may pass through all three.
-	producer, delay, sections []byte
+	// Each method has a buffer of its own, because one publish may pass through all of them.
+	producer, limit, delay, sections []byte
 }
 
 // withoutProducer returns the properties without the producer's headers.

@@ -107,6 +107,11 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if err := p.takeOptions(properties); err != nil {
 		return err
 	}
+	if in.Options.HasLimitHeader {
+		if properties, err = p.takeLimitHeader(properties); err != nil {
+			return err
+		}
+	}
 	var extraKeys, bcc []string // the further routing keys in CC and BCC, and those in BCC alone
 	if in.Options.Rewrites {
 		if properties, extraKeys, bcc, err = rewriteHeaders(properties); err != nil {

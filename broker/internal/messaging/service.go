@@ -190,6 +190,9 @@ func (s *Service) Greeting() (g Greeting) {
 		}
 	})
 	g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability, entry.LinkChecksumCapability, entry.LinkReturnsCapability)
+	if s.metadata.FormatLevel() >= topology.LimitRuleLevel {
+		g.ForLinks = append(g.ForLinks, entry.WithinLimitsCapability)
+	}
 	if s.identifies() {
 		g.ForLinks = append(g.ForLinks, entry.IdentityCapability)
 	}

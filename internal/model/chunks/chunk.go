@@ -130,6 +130,9 @@ func (b *Builder) Empty() bool { return b.entries == 0 }
 // Entries returns the number of entries.
 func (b *Builder) Entries() int { return b.entries }
 
+// Size returns the bytes that Seal would return now, or 0 if the chunk is empty.
+func (b *Builder) Size() int { return len(b.data) + len(b.filter) + len(b.values.encoded) }
+
 // KeepsValues reports whether AddAndKeep has got a value.
 func (b *Builder) KeepsValues() bool { return len(b.values.encoded) > 0 }
 

@@ -48,7 +48,8 @@ const (
 	// BridgeProperty is a boolean client property of a migration's connections.
 	BridgeProperty = "mirrormq_bridge"
 	// BridgeHeader is a table in a publish to the default exchange. The server removes the header, and
-	// stores the message with the table's "exchange", "key" and "deliveries".
+	// stores the message with the table's "exchange", "key" and "deliveries". The number "limit-rule" is a
+	// queue.LimitRule.
 	BridgeHeader = "x-mirrormq-bridge"
 )
 

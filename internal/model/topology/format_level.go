@@ -109,7 +109,8 @@ import (
 //	    a standby's cut that needs later entries (entry.Cut.Needs)
 //	    the refusal of brokers that prove no secret on external NATS, and the file of those that have proved it
 //	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoints 13 and 14
-//	8   release 0.8.0
+//	8   release 0.8.0:
+//	    the op queue.Limited, and the raised limits of a queue in a checkpoint
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -147,6 +148,9 @@ const NoGuestLevel = 7
 
 // MoveLevel is the format level from which a queue's contents are copied before the queue changes its group: see Move.
 const MoveLevel = 7
+
+// LimitRuleLevel is the format level from which an enqueue may have a queue.LimitRule.
+const LimitRuleLevel = 8
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -37,6 +37,9 @@ type PublishOptions struct {
 	// MayDelay is set if the publish has a header that ParseDelay reads. The caller then sets Delay.
 	MayDelay bool
 	Delay    queue.Delay
+	// HasLimitHeader is set if the publish has entry.WithinLimitsHeader, which the broker must remove.
+	HasLimitHeader bool
+	LimitRule      queue.LimitRule
 	// Restored is set for a message that was in the queue's counterpart at another broker.
 	Restored *Restored
 }
@@ -73,12 +76,18 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOption
 			o.Rewrites = true
 		case delayKey, deliveryTimeKey:
 			o.MayDelay = true
+		case entry.WithinLimitsHeader:
+			if err := k.parseLimitHeader(field, o); err != nil {
+				return err
+			}
 		}
 	}
 	if quorum.Type != 0 {
-		if o.MinQuorum, err = k.parseHeader(quorum); err != nil {
+		asked, err := k.parseHeader(quorum)
+		if err != nil {
 			return err
 		}
+		o.MinQuorum = k.Stronger(o.MinQuorum, asked)
 	}
 	if producer.Type == 0 && sequence.Type == 0 {
 		return nil
@@ -89,6 +98,19 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOption
 		o.Checksum, err = parseChecksum(checksum, o.Sequence)
 	}
 	return err
+}
+
+// parseLimitHeader reads entry.WithinLimitsHeader. The publish needs a majority, because only its commit shows
+// whether the queues have room.
+func (k AckQuorums) parseLimitHeader(field amqp.RawField, o *PublishOptions) error {
+	if field.Type != 't' { // 't' is AMQP's type of a boolean.
+		return amqp.PreconditionFailed("invalid %s header: it must be a boolean", entry.WithinLimitsHeader)
+	}
+	o.HasLimitHeader = true
+	if field.Bytes[0] != 0 {
+		o.LimitRule, o.MinQuorum = queue.RefuseIfFull, k.Stronger(o.MinQuorum, replicate.QuorumMajority)
+	}
+	return nil
 }
 
 // firstField returns its first argument if that field is set, and otherwise its second. So if a

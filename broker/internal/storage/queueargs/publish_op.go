@@ -19,7 +19,7 @@ func AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties
 }
 
 // Restored describes a message that a migration passes with the op queue.Restored. That op carries a
-// delivery count, and length limits never refuse it.
+// delivery count, and length limits refuse it only under the rule queue.RefuseIfFull.
 type Restored struct {
 	// Deliveries counts the earlier deliveries. A count above 0 marks the message as redelivered.
 	Deliveries uint32
@@ -29,18 +29,20 @@ type Restored struct {
 	MessageTTL time.Duration
 }
 
-// AppendPublish is like the function AppendPublish, and also applies o.Delay or o.Restored.
+// AppendPublish is like the function AppendPublish, and also applies o.LimitRule, and o.Delay or o.Restored.
 func (o *PublishOptions) AppendPublish(ops []byte, queues []entry.QueueID, exchange, key, properties []byte, body int) []byte {
 	if o.Restored == nil {
+		ops = queue.AppendLimitRule(ops, o.LimitRule)
 		return AppendPublish(queue.AppendDelay(ops, o.Delay), queues, exchange, key, properties, body)
 	}
+	// The op's own redelivered flag stays unset, because it would mark all waiting messages too.
+	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: o.Restored.Deliveries})
+	ops = queue.AppendLimitRule(ops, o.LimitRule)
 	size := entry.ContentSize(len(exchange), len(key), len(properties), body)
 	return entry.AppendContentHead(o.Restored.appendEnqueue(ops, queues, properties, size), exchange, key, properties)
 }
 
 func (r *Restored) appendEnqueue(ops []byte, queues []entry.QueueID, properties amqp.RawProperties, size int) []byte {
-	// The op's own redelivered flag stays unset, because it would mark all waiting messages too.
-	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: r.Deliveries})
 	if own, expires := expiration(properties); !r.Expires || (expires && own < r.MessageTTL) {
 		return appendEnqueue(ops, queues, properties, size)
 	}
