@@ -175,6 +175,16 @@ type message struct {
 	Acquired int64 `json:"acquired,omitempty"`
 }
 
+// withoutProducer returns the message without the headers of an idempotent producer. Releases up to 0.7.0 delivered
+// them, and later ones don't. The bodies of such messages name the producer and the sequence too, so a comparison
+// still finds a duplicate that reader.retry has added.
+func (m message) withoutProducer() message {
+	m.Properties = maps.Clone(m.Properties)
+	delete(m.Properties, "header x-producer")
+	delete(m.Properties, "header x-producer-sequence")
+	return m
+}
+
 // arguments holds a declaration's arguments: strings, booleans and integers.
 type arguments map[string]any
 
