@@ -69,6 +69,12 @@ type ConsumerConfig struct {
 	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
 	// messages. Settling a delivery then does nothing.
 	NoAck bool
+	// Identities asks the broker for Delivery.Identity. A standalone broker then delivers a message only after
+	// its fsync.
+	Identities bool
+	// Flush is for a loop over Deliveries that settles in batches. It is called on the loop's goroutine before the
+	// sequence ends and before each new subscription, and should settle the open batch. An error ends the sequence.
+	Flush func() error
 	// Arguments holds additional consumer arguments for the broker.
 	Arguments Headers
 }
@@ -178,6 +184,7 @@ func (k *consumer) arguments() amqp091.Table {
 	table := arguments{}
 	table.add("x-priority", int64(k.config.Priority), k.config.Priority != 0)
 	table.addTime("x-consumer-timeout", k.config.Timeout)
+	table.add(identityKey, true, k.config.Identities)
 	maps.Copy(table, k.config.Arguments)
 	if k.reader != nil {
 		k.reader.addTo(table, k.current != nil)
@@ -266,7 +273,11 @@ func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 			k.current.close()
 		}
 		k.current = s
-		if k.pump(ctx, s, yield) {
+		ended := k.pump(ctx, s, yield)
+		if err := k.flush(); err != nil {
+			return err
+		}
+		if ended {
 			return whyEnded(ctx)
 		}
 		why := s.why()
@@ -275,6 +286,14 @@ func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 		}
 		k.logger.Debug("subscription ended", "reason", why)
 	}
+}
+
+// flush calls ConsumerConfig.Flush, if that is set.
+func (k *consumer) flush() error {
+	if k.config.Flush == nil {
+		return nil
+	}
+	return k.config.Flush()
 }
 
 // close ends the current subscription, which requeues its unsettled deliveries.

@@ -9,6 +9,10 @@ type Delivery struct {
 	Queue string
 	// Redelivered means that the message may have been handled before.
 	Redelivered bool
+	// Identity is the same in each delivery of one message from one queue, and differs for all other messages,
+	// even for copies of the same publish. It needs ConsumerConfig.Identities, and is empty if the broker can't
+	// promise that: RabbitMQ never can, nor can MirrorMQ with a weakened --fsync.
+	Identity string
 	// Attempt counts the handler's calls for this delivery, starting at 1. With
 	// ConsumerConfig.RetryPauses, it includes the calls before the pauses.
 	Attempt int

@@ -58,6 +58,11 @@ type ReaderConfig struct {
 	// handled records may come again. Run one reader for each name: two would both get all messages.
 	// If an operator sets the offset while the reader reconnects, the reader continues there.
 	StoreAs string
+	// Flush is for a loop that handles records in batches. If it is set, a record counts as handled only after
+	// Record.Done, which any goroutine may call, in the records' order. Flush must finish all yielded records. It is
+	// called on the loop's goroutine before the reader stores an offset of its own accord, and before the sequence
+	// ends. An error ends the sequence.
+	Flush func() error
 	// OnMissed is called when the stream has removed unread messages before the offset "next". Unlike
 	// Record.Missed, it needs no further record. It runs on the goroutine of the loop.
 	OnMissed func(messages, next int64)
@@ -159,7 +164,7 @@ func (r *reader) addTo(table arguments, again bool) {
 
 func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*Record) bool) error {
 	setDefault(&r.config.Prefetch, 1000)
-	k, err := c.newConsumer(stream, ConsumerConfig{Name: r.config.Name, Prefetch: r.config.Prefetch})
+	k, err := c.newConsumer(stream, ConsumerConfig{Name: r.config.Name, Prefetch: r.config.Prefetch, Flush: r.config.Flush})
 	if err != nil {
 		return err
 	}
@@ -170,13 +175,16 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 	defer leave()
 	defer k.close()
 	k.reader = r
-	var replaced error
+	var failed error
 	err = k.each(ctx, func(d *Delivery) bool {
 		if offset, is := d.Headers[offsetKey].(int64); is {
 			return r.take(d, offset, yield)
 		}
 		if r.id != nil && r.id != d.Headers["x-stream-id"] {
-			replaced = ErrStreamReplaced
+			failed = ErrStreamReplaced
+			return false
+		}
+		if failed = k.flush(); failed != nil { // The mark's ack would cover all earlier records.
 			return false
 		}
 		r.id, r.from = d.Headers["x-stream-id"], d.Headers["x-stream-position"]
@@ -191,7 +199,7 @@ func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*
 		r.settleMark(d)
 		return !r.config.UntilEnd || d.Headers["x-stream-end"] != true
 	})
-	return cmp.Or(err, replaced)
+	return cmp.Or(err, failed)
 }
 
 // take yields a message, and reports whether the loop goes on.
@@ -209,7 +217,9 @@ func (r *reader) take(d *Delivery, offset int64, yield func(*Record) bool) bool 
 			return false
 		}
 	}
-	record.Done()
+	if r.config.Flush == nil {
+		record.Done()
+	}
 	return true
 }
 

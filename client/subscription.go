@@ -14,6 +14,7 @@ type subscription struct {
 	tag        string
 	queue      string
 	noAck      bool
+	identifies bool // the broker sets the header identityKey
 	deliveries <-chan amqp091.Delivery
 	closed     chan *amqp091.Error
 	revoked    chan string // receives the broker's basic.cancel
@@ -31,7 +32,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 		fresh := &subscription{
 			session: s, channel: ch, tag: k.tag, queue: k.queue, noAck: k.config.NoAck,
 			closed: ch.NotifyClose(make(chan *amqp091.Error, 1)), revoked: ch.NotifyCancel(make(chan string, 1)),
-			counts: &k.client.counts,
+			counts: &k.client.counts, identifies: k.config.Identities && s.sendsIdentities(),
 		}
 		err = ch.Qos(max(k.config.Prefetch, 0), 0, false)
 		if err == nil && k.retrier != nil {
@@ -55,8 +56,9 @@ func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
 	if d.Redelivered {
 		s.counts.redelivered.Add(1)
 	}
+	identity := s.cutIdentity(d)
 	return &Delivery{
-		Message: newMessage(d), Queue: s.queue, Redelivered: d.Redelivered, Attempt: 1,
+		Message: newMessage(d), Queue: s.queue, Redelivered: d.Redelivered, Identity: identity, Attempt: 1,
 		subscription: s, tag: d.DeliveryTag,
 	}
 }

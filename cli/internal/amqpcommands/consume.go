@@ -49,7 +49,7 @@ func ConsumeCommand() *cli.Command {
 written to standard output. Messages that were not printed are requeued.
 
 If the broker is lost, the command reconnects to another broker of --url. It prints
-no duplicates if the publisher numbers its messages, as publish and the Go SDK do.
+no message twice, unless the broker is RabbitMQ or runs with a weakened --fsync.
 --count overrides --no-ack, so that at most N messages leave the queue.
 
 With --offset it reads a stream up to its present end, and the messages stay. After
@@ -167,7 +167,7 @@ var errLate = errors.New("no message in time")
 func (k *consumer) run(ctx context.Context, prefetch int, exclusive bool, arguments client.Headers) error {
 	config := client.ConsumerConfig{
 		Name: "mirrormq-consume", Prefetch: prefetch, Exclusive: exclusive, NoAck: k.noAck, Arguments: arguments,
-		UntilEmpty: !k.follow && k.count == 0,
+		UntilEmpty: !k.follow && k.count == 0, Identities: true,
 	}
 	if arguments["x-stream-offset"] == nil { // Only a stream refuses this default. The command would wait there for ever.
 		config.Arguments = client.Headers{"x-priority": 0}

@@ -7,51 +7,40 @@ import "github.com/mirrormq/mirrormq/client"
 // but not yet written to that disk.
 const maxPrinted = 1 << 17
 
-// publication identifies a message as MirrorMQ does, by producer name and sequence number. The
-// message-id property is not suitable, because publishers need not keep it unique.
-type publication struct {
-	producer string
-	sequence int64
-}
-
-// printedMessages remembers the newest messages that were printed and acknowledged, so that none is
-// printed twice. Such a message is redelivered if its broker fails before the ack is on disk.
+// printedMessages remembers the newest printed messages, so that none is printed twice. Such a message is
+// redelivered if its broker fails before the ack is on disk.
+//
+// Only the broker's identity tells that two deliveries are one message. Nothing that a publisher sets does, because
+// a queue may hold several copies of one publish. A message without an identity is printed again.
 type printedMessages struct {
-	known map[publication]struct{}
-	ring  []publication
+	known map[string]struct{}
+	ring  []string
 	next  int
 }
 
 // add remembers a message, and forgets the oldest if there are too many.
 func (p *printedMessages) add(d *client.Delivery) {
-	id, ok := publicationOf(d)
-	if !ok {
+	if d.Identity == "" {
 		return
 	}
 	if p.known == nil {
-		p.known = map[publication]struct{}{}
+		p.known = map[string]struct{}{}
 	}
 	if len(p.ring) < maxPrinted {
-		p.ring = append(p.ring, id)
+		p.ring = append(p.ring, d.Identity)
 	} else {
 		delete(p.known, p.ring[p.next])
-		p.ring[p.next] = id
+		p.ring[p.next] = d.Identity
 		p.next = (p.next + 1) % maxPrinted
 	}
-	p.known[id] = struct{}{}
+	p.known[d.Identity] = struct{}{}
 }
 
 // has reports whether d is a redelivery of a printed message.
 func (p *printedMessages) has(d *client.Delivery) bool {
-	id, ok := publicationOf(d)
-	_, known := p.known[id]
-	return d.Redelivered && ok && known
-}
-
-// publicationOf reads a message's identity from its headers. It returns false if the producer
-// doesn't number its messages.
-func publicationOf(d *client.Delivery) (id publication, ok bool) {
-	producer, named := d.Headers["x-producer"].(string)
-	sequence, numbered := d.Headers["x-producer-sequence"].(int64)
-	return publication{producer, sequence}, named && numbered
+	if !d.Redelivered {
+		return false
+	}
+	_, known := p.known[d.Identity]
+	return known
 }

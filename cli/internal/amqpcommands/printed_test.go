@@ -1,39 +1,56 @@
 package amqpcommands
 
 import (
+	"strconv"
+	"strings"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestRedeliveriesOfPrintedMessagesAreRecognized(t *testing.T) {
-	message := func(producer any, sequence any, redelivered bool) *client.Delivery {
-		return &client.Delivery{Redelivered: redelivered, Message: client.Message{
-			MessageID: "same", Headers: client.Headers{"x-producer": producer, "x-producer-sequence": sequence},
-		}}
+	again := func(identity string) *client.Delivery {
+		return &client.Delivery{Redelivered: true, Identity: identity, Message: client.Message{MessageID: "same"}}
 	}
 	var p printedMessages
-	p.add(message("a", int64(1), false))
-	p.add(&client.Delivery{})
-	for _, c := range []struct {
-		d    *client.Delivery
-		want bool
-	}{
-		{message("a", int64(1), true), true},
-		{message("a", int64(1), false), false}, // This is not a redelivery: a user published the message again.
-		{message("a", int64(2), true), false},
-		{message("b", int64(1), true), false},
-		{message("a", "1", true), false},
-		{&client.Delivery{Redelivered: true}, false}, // No headers identify this message.
-	} {
-		if p.has(c.d) != c.want {
-			t.Errorf("headers %+v: has() returned the wrong result, want %t", c.d.Headers, c.want)
+	p.add(again("a"))
+	p.add(again(""))
+	for identity, want := range map[string]bool{"a": true, "b": false, "": false} {
+		if got := p.has(again(identity)); got != want {
+			t.Errorf("has() = %t for the identity %q, want %t", got, identity, want)
 		}
 	}
-	for n := range int64(maxPrinted) {
-		p.add(message("b", n, false))
+	for n := range maxPrinted {
+		p.add(again(strconv.Itoa(n)))
 	}
-	if p.has(message("a", int64(1), true)) || !p.has(message("b", int64(0), true)) || len(p.known) != maxPrinted {
+	if p.has(again("a")) || !p.has(again("0")) || len(p.known) != maxPrinted {
 		t.Errorf("%d messages are remembered, want only the newest %d", len(p.known), maxPrinted)
 	}
+}
+
+// Each event dies in two queues that share a dead-letter queue. A look marks all copies as redelivered.
+func TestTwoCopiesOfOnePublishAreBothPrinted(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	c.Run(t, "", "queue", "declare", "dead").Want(t, exit.OK)
+	_, channel := clitest.Connect(t, url)
+	for _, name := range []string{"a", "b"} {
+		arguments := amqp091.Table{"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+		_, err := channel.QueueDeclare(name, true, false, false, false, arguments)
+		testsupport.Must(t, err)
+		testsupport.Must(t, channel.QueueBind(name, "", "amq.fanout", false, nil))
+	}
+	c.Run(t, "", "publish", "--exchange", "amq.fanout", "--count", "50", "event").Want(t, exit.OK)
+	look := c.Run(t, "", "consume", "dead", "--requeue", "--count", "100", "--json").Want(t, exit.OK)
+	if strings.Contains(look.Stdout, entry.IdentityKey) {
+		t.Errorf("the output has the header %s, want only the message's own headers", entry.IdentityKey)
+	}
+	c.Run(t, "", "consume", "dead").WantMessages(t, strings.Repeat("event\n", 100)).Want(t, exit.OK, "100 messages acknowledged")
 }
