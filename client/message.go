@@ -66,6 +66,49 @@ type Message struct {
 	// DropUnroutable makes the broker confirm and drop a message that is routed to no queue. Without
 	// this option, Publish returns an *UnroutableError.
 	DropUnroutable bool
+
+	original original
+}
+
+// original holds the properties of a received or verbatim message that the fields of Message can't express.
+type original struct {
+	verbatim     bool // the message is published with these properties, and without a default id
+	deliveryMode uint8
+	expiration   string
+}
+
+// Verbatim returns a message that is published with exactly the properties of p. In particular, it gets neither a
+// default MessageID nor a delivery mode if p has none, and an expiration of "0" stays. Changes to the
+// result's TTL and Transient have no effect.
+func Verbatim(exchange, routingKey string, p amqp091.Publishing) Message {
+	m := newMessage(&amqp091.Delivery{
+		Exchange: exchange, RoutingKey: routingKey, Body: p.Body, Headers: p.Headers,
+		ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, DeliveryMode: p.DeliveryMode, Priority: p.Priority,
+		CorrelationId: p.CorrelationId, ReplyTo: p.ReplyTo, Expiration: p.Expiration, MessageId: p.MessageId,
+		Timestamp: p.Timestamp, Type: p.Type, UserId: p.UserId, AppId: p.AppId,
+	})
+	m.original.verbatim = true
+	return m
+}
+
+// AsReceived returns a received message in the type of amqp091-go, with exactly the delivery mode and the expiration
+// that the broker sent. The result can't be acknowledged.
+func (m *Message) AsReceived() amqp091.Delivery {
+	return amqp091.Delivery{
+		Exchange: m.Exchange, RoutingKey: m.RoutingKey, Body: m.Body, Headers: m.Headers,
+		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, DeliveryMode: m.original.deliveryMode, Priority: m.Priority,
+		CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo, Expiration: m.original.expiration, MessageId: m.MessageID,
+		Timestamp: m.Timestamp, Type: m.Type, UserId: m.UserID, AppId: m.AppID,
+	}
+}
+
+// ttlOf returns 0 for an expiration that is no number.
+func ttlOf(expiration string) time.Duration {
+	if expiration == "" { // The error of ParseInt would allocate.
+		return 0
+	}
+	milliseconds, _ := strconv.ParseInt(expiration, 10, 64)
+	return time.Duration(milliseconds) * time.Millisecond
 }
 
 // size returns how many bytes the message takes in the producer's window.
@@ -150,6 +193,10 @@ func (m *Message) publishing(headers Headers, id string) amqp091.Publishing {
 		DeliveryMode: amqp091.Persistent, Priority: m.Priority, CorrelationId: m.CorrelationID, ReplyTo: m.ReplyTo,
 		MessageId: id, Timestamp: m.Timestamp, Type: m.Type, UserId: m.UserID, AppId: m.AppID, Body: m.Body,
 	}
+	if m.original.verbatim {
+		p.DeliveryMode, p.Expiration, p.MessageId = m.original.deliveryMode, m.original.expiration, m.MessageID
+		return p
+	}
 	if m.Transient {
 		p.DeliveryMode = amqp091.Transient
 	}
@@ -166,9 +213,7 @@ func newMessage(d *amqp091.Delivery) Message {
 		ContentType: d.ContentType, ContentEncoding: d.ContentEncoding, CorrelationID: d.CorrelationId,
 		ReplyTo: d.ReplyTo, Type: d.Type, AppID: d.AppId, Timestamp: d.Timestamp, MessageID: d.MessageId,
 		UserID: d.UserId, Priority: d.Priority, Transient: d.DeliveryMode != amqp091.Persistent,
-	}
-	if ttl, err := strconv.ParseInt(d.Expiration, 10, 64); err == nil {
-		m.TTL = time.Duration(ttl) * time.Millisecond
+		TTL: ttlOf(d.Expiration), original: original{deliveryMode: d.DeliveryMode, expiration: d.Expiration},
 	}
 	m.AckQuorum, _ = d.Headers["x-ack-quorum"].(string)
 	return m

@@ -236,7 +236,7 @@ func TestAClosedPipeEndsAConsumer(t *testing.T) {
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q := c.Queue(t)
 	c.Run(t, "", "publish", q, "--count", "2000", "--size", "1KiB").Want(t, exit.OK)
-	p := &printer{format: "body", out: bufio.NewWriterSize(brokenPipe{}, 16)}
+	p := &printer{format: messageFormat{name: "body"}, out: bufio.NewWriterSize(brokenPipe{}, 16)}
 	connected, err := client.Dial(t.Context(), c.URL, client.Config{})
 	if err != nil {
 		t.Fatal(err)

@@ -1,7 +1,6 @@
 package amqpcommands
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -12,22 +11,31 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 )
 
+// messageView is a printed message, as a script sees it.
+type messageView struct {
+	Exchange    string         `json:"exchange"`
+	RoutingKey  string         `json:"routing_key"`
+	Redelivered bool           `json:"redelivered"`
+	Remaining   *uint32        `json:"message_count"`
+	Offset      *int64         `json:"offset"`
+	Properties  map[string]any `json:"properties"`
+	Bytes       int            `json:"payload_bytes"`
+	Payload     string         `json:"payload"`
+	Encoding    string         `json:"payload_encoding"`
+}
+
 func printed(t *testing.T, format string, deliveries ...amqp091.Delivery) string {
 	t.Helper()
-	var b bytes.Buffer
-	p := &printer{format: format, out: bufio.NewWriter(&b)}
+	var out []byte
 	for i := range deliveries {
-		if err := p.print(&deliveries[i], nil); err != nil {
-			t.Fatal(err)
-		}
+		m := amqpjson.FromDelivery(&deliveries[i])
+		out = messageFormat{name: format}.append(out, &m)
 	}
-	if err := p.flush(); err != nil {
-		t.Fatal(err)
-	}
-	return b.String()
+	return string(out)
 }
 
 func TestOutputFormats(t *testing.T) {
@@ -43,7 +51,8 @@ func TestOutputFormats(t *testing.T) {
 		Timestamp: time.Unix(7, 0), Headers: amqp091.Table{"n": int32(1), "t": amqp091.Table{"x": "y"}},
 	}
 	want := `{"exchange":"e","routing_key":"k","redelivered":true,"properties":{"content_type":"text/plain","delivery_mode":2,` +
-		`"headers":{"n":1,"t":{"x":"y"}},"priority":3,"timestamp":7},"payload_bytes":2,"payload":"é","payload_encoding":"string"}` + "\n"
+		`"priority":3,"timestamp":7,"headers":{"n":1,"t":{"x":"y"}}},"payload_bytes":2,"payload":"é","payload_encoding":"string",` +
+		`"property_types":{"headers":{"n":"int32"}}}` + "\n"
 	if got := printed(t, "json", full); got != want {
 		t.Errorf("json: got  %s\nwant %s", got, want)
 	}
@@ -74,14 +83,12 @@ func TestMessagesAreEscapedOnTerminalsOnly(t *testing.T) {
 			app := &cli.App{
 				Writer: w, Flags: messagesFlags(),
 				Action: func(c *cli.Context) error {
-					p, err := newPrinter(c)
+					format, err := newMessageFormat(c)
 					if err != nil {
 						return err
 					}
-					if err := p.print(&amqp091.Delivery{Body: []byte(body)}, nil); err != nil {
-						return err
-					}
-					return p.flush()
+					_, err = w.Write(format.append(nil, &amqpjson.Message{Body: []byte(body)}))
+					return err
 				},
 			}
 			if err := app.RunContext(context.Background(), []string{"test", "--output", test.format}); err != nil {

@@ -3,7 +3,7 @@ package rabbitmqctl
 import (
 	"cmp"
 	"context"
-	"maps"
+	"encoding/json"
 	"slices"
 	"strconv"
 
@@ -109,8 +109,9 @@ func peek(ctx context.Context, x *ctl, args []string) error {
 
 func (x *ctl) writeMessage(m *apitypes.BrowsedMessage) error {
 	fields := object{"payload (max 64 bytes)": m.Payload, "exchange": m.Exchange, "routing_keys": []string{m.RoutingKey}}
-	properties, _ := m.Properties.(object)
-	maps.Copy(fields, properties)
+	if err := json.Unmarshal(m.Properties, &fields); err != nil { // This adds the properties to the fields.
+		return err
+	}
 	if x.wantsJSON() {
 		return x.answer("", object{"result": "ok", "message": fields})
 	}

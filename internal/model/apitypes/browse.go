@@ -1,5 +1,13 @@
 package apitypes
 
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
+)
+
 // Browsed lists messages without delivering them. It is a MirrorMQ extension.
 type Browsed struct {
 	Messages []BrowsedMessage `json:"messages"`
@@ -29,15 +37,38 @@ type BrowsedMessage struct {
 	Deliveries  uint32 `json:"delivery_count"`
 	Age         *int64 `json:"age"`              // in milliseconds; null if unknown
 	Due         int64  `json:"due_at,omitempty"` // of a delayed message, in ms since 1970
-	Exchange    string `json:"exchange"`
-	RoutingKey  string `json:"routing_key"`
-	Properties  any    `json:"properties"`
-	Size        int    `json:"payload_bytes"`
-	Payload     string `json:"payload"`
-	Encoding    string `json:"payload_encoding"` // "string" or "base64"
+	// These four fields are in the encoding of package amqpjson.
+	Exchange      string          `json:"exchange"`
+	RoutingKey    string          `json:"routing_key"`
+	Properties    json.RawMessage `json:"properties"`
+	PropertyTypes json.RawMessage `json:"property_types,omitempty"`
+
+	Size      int    `json:"payload_bytes"`
+	Payload   string `json:"payload"`
+	Encoding  string `json:"payload_encoding"` // "string" or "base64"
+	Truncated bool   `json:"payload_truncated,omitempty"`
 	// A stream's message has an offset, and the time at which it was stored, in ms since 1970.
 	Offset *uint64 `json:"offset,omitempty"`
 	Stored int64   `json:"stored_at,omitempty"`
+}
+
+// Message decodes the message. If the payload was truncated, the result says how many bytes are missing.
+func (b *BrowsedMessage) Message() (m amqpjson.Message, err error) {
+	m.Exchange, m.RoutingKey = amqpjson.Unescape(b.Exchange), amqpjson.Unescape(b.RoutingKey)
+	m.Redelivered = b.Redelivered
+	if b.Offset != nil {
+		m.Offset = new(int64(*b.Offset))
+	}
+	if m.Properties, err = amqpjson.ParseProperties(b.Properties, b.PropertyTypes); err != nil {
+		return m, fmt.Errorf("the properties of message %s: %w", b.ID, err)
+	}
+	if b.Encoding == "string" {
+		m.Body = []byte(b.Payload)
+	} else if m.Body, err = base64.StdEncoding.DecodeString(b.Payload); err != nil {
+		return m, fmt.Errorf("the payload of message %s: %w", b.ID, err)
+	}
+	m.Missing = b.Size - len(m.Body)
+	return m, nil
 }
 
 // Moved is the result of moving one batch of messages to other queues. A long move takes several requests, each of

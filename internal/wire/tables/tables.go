@@ -4,6 +4,10 @@ package tables
 import (
 	"encoding/json"
 	"reflect"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // Convert copies a table. A json.Number becomes an int64 if it is whole, else a float64. All nested
@@ -42,6 +46,32 @@ func Field[T ~map[string]any](value any) any {
 			list[i] = Field[T](v.Index(i).Interface())
 		}
 		return list
+	}
+	return value
+}
+
+// ForClient copies a table of our codec into the types of amqp091-go. The result is never nil.
+func ForClient(table amqp.Table) amqp091.Table {
+	converted := make(amqp091.Table, len(table))
+	for name, value := range table {
+		converted[name] = FieldForClient(value)
+	}
+	return converted
+}
+
+// FieldForClient is like ForClient, for one value.
+func FieldForClient(value any) any {
+	switch v := value.(type) {
+	case amqp.Table:
+		return ForClient(v)
+	case []any:
+		converted := make([]any, len(v))
+		for i, element := range v {
+			converted[i] = FieldForClient(element)
+		}
+		return converted
+	case amqp.Decimal:
+		return amqp091.Decimal(v)
 	}
 	return value
 }

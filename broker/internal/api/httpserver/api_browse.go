@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // backlogHandlers serves the messages that wait in a queue, and their moves.
@@ -157,7 +158,9 @@ func browsedView(m *backlog.Message, tag string) (apitypes.BrowsedMessage, error
 	}
 	v := apitypes.BrowsedMessage{
 		ID: backlog.IDText(tag, m.ID), State: "ready", Redelivered: m.Redelivered, Deliveries: m.Deliveries,
-		Exchange: printable(string(m.Exchange)), RoutingKey: printable(string(m.RoutingKey)), Size: m.Size, Properties: propertiesView(&p),
+		Exchange: amqpjson.Escape(string(m.Exchange)), RoutingKey: amqpjson.Escape(string(m.RoutingKey)),
+		Properties: amqpjson.API.AppendProperties(nil, &p), PropertyTypes: amqpjson.API.AppendPropertyTypes(nil, &p),
+		Size: m.Size, Truncated: len(m.Body) < m.Size,
 	}
 	if m.Unacked {
 		v.State = "unacknowledged"
@@ -190,18 +193,6 @@ func payloadView(body []byte, size int) (payload, encoding string) {
 		return string(text), "string"
 	}
 	return base64.StdEncoding.EncodeToString(body), "base64"
-}
-
-func propertiesView(m *amqp.Properties) properties {
-	p := properties{
-		ContentType: m.ContentType, ContentEncoding: m.ContentEncoding, Headers: jsonTable(m.Headers), DeliveryMode: m.DeliveryMode,
-		Priority: m.Priority, CorrelationID: m.CorrelationID, ReplyTo: m.ReplyTo, Expiration: m.Expiration, MessageID: m.MessageID,
-		Type: m.Type, UserID: m.UserID, AppID: m.AppID,
-	}
-	if !m.Timestamp.IsZero() {
-		p.Timestamp = m.Timestamp.Unix()
-	}
-	return p
 }
 
 // messageRoutes returns the routes for individual messages. The queue's leader serves these routes.

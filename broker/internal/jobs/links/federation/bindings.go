@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 const (
@@ -133,7 +134,7 @@ func (b *binder) send(bind bool, set, except map[string]upstreamBinding) (err er
 		change = (*amqp091.Channel).ExchangeBind
 	}
 	for i, u := range list {
-		err := change(b.channel.Channel, name, u.key, b.link.source, i < len(list)-1, pumps.ClientTable(u.arguments))
+		err := change(b.channel.Channel, name, u.key, b.link.source, i < len(list)-1, tables.ForClient(u.arguments))
 		if err != nil && b.channel.Failure() != nil && b.channel.Reason != nil {
 			return b.channel.Reason // It may concern an earlier binding.
 		} else if err != nil {
@@ -153,7 +154,7 @@ func (b *binder) ensureSource() error {
 	if x == nil {
 		return fmt.Errorf("the federated exchange '%s' was deleted", b.link.id.Name)
 	}
-	return b.end.Channel.ExchangeDeclare(b.link.source, x.Kind, x.Durable, x.AutoDelete, false, false, pumps.ClientTable(x.Arguments))
+	return b.end.Channel.ExchangeDeclare(b.link.source, x.Kind, x.Durable, x.AutoDelete, false, false, tables.ForClient(x.Arguments))
 }
 
 // follow passes changes of bindings to the upstream, until ctx ends or the upstream fails.

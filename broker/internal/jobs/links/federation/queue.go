@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // linkPriority is the priority of a queue link's consumer. The upstream serves its own consumers
@@ -85,7 +86,7 @@ func (l *federationLink) ensureSourceQueue(a *link.Attempt, from *pumps.End) err
 	if q == nil {
 		return fmt.Errorf("the federated queue '%s' was deleted", l.id.Name)
 	}
-	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, pumps.ClientTable(q.Arguments))
+	_, err := from.Channel.QueueDeclare(l.source, q.Durable, q.AutoDelete, false, false, tables.ForClient(q.Arguments))
 	return err
 }
 

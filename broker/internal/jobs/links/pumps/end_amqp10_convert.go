@@ -17,6 +17,7 @@ import (
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
 	codec10 "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // A shovel converts messages by the rules of package convert. This file passes the libraries' messages
@@ -38,7 +39,7 @@ func deliveryOf(m *amqp10.Message) (amqp091.Delivery, error) {
 		return amqp091.Delivery{}, err
 	}
 	d := amqp091.Delivery{
-		Headers: ClientTable(p.Headers), ContentType: p.ContentType, ContentEncoding: p.ContentEncoding,
+		Headers: tables.ForClient(p.Headers), ContentType: p.ContentType, ContentEncoding: p.ContentEncoding,
 		DeliveryMode: p.DeliveryMode, CorrelationId: p.CorrelationID, ReplyTo: p.ReplyTo, Expiration: p.Expiration,
 		MessageId: p.MessageID, Timestamp: p.Timestamp, Type: p.Type, UserId: p.UserID, AppId: p.AppID, Body: converted.Body,
 	}
@@ -220,7 +221,7 @@ func addHeaders(to *amqp10.Message, headers amqp091.Table) error {
 
 func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
 
-// codecValue reverses clientValue.
+// codecValue reverses tables.FieldForClient.
 func codecValue(value any) any {
 	switch v := value.(type) {
 	case amqp091.Table:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // maxShadows limits the shadows of one vhost on one side.
@@ -81,13 +82,13 @@ func (c *Catalog) hasQueue(name string) (has bool) {
 func catalogOf(s *topology.State, vhost string) *Catalog {
 	c := NewCatalog()
 	for _, x := range s.Exchanges(vhost) {
-		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, pumps.ClientTable(x.Arguments)})
+		c.AddExchange(Exchange{x.Name, x.Kind, x.Durable, x.AutoDelete, x.Internal, tables.ForClient(x.Arguments)})
 	}
 	for _, q := range s.Queues(vhost) {
 		c.AddQueue(q.Name, isTemporary(q))
 		if isTemporary(q) {
 			for _, b := range s.BindingsToQueue(vhost, q.Name) {
-				c.AddBinding(q.Name, b.Source, b.RoutingKey, pumps.ClientTable(b.Arguments))
+				c.AddBinding(q.Name, b.Source, b.RoutingKey, tables.ForClient(b.Arguments))
 			}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // remote makes changes at the old broker over AMQP, which needs no tag. It holds one connection at most,
@@ -132,21 +133,21 @@ func probe(ch *amqp091.Channel, b *topology.Binding) error {
 func declare(ch *amqp091.Channel, definition any) (err error) {
 	switch v := definition.(type) {
 	case *topology.Exchange:
-		err = ch.ExchangeDeclare(v.Name, v.Kind, v.Durable, v.AutoDelete, v.Internal, false, pumps.ClientTable(v.Arguments))
+		err = ch.ExchangeDeclare(v.Name, v.Kind, v.Durable, v.AutoDelete, v.Internal, false, tables.ForClient(v.Arguments))
 	case *topology.Queue:
-		_, err = ch.QueueDeclare(v.Name, v.Durable, false, false, false, pumps.ClientTable(v.Arguments))
+		_, err = ch.QueueDeclare(v.Name, v.Durable, false, false, false, tables.ForClient(v.Arguments))
 	case *topology.Binding:
 		if v.ToExchange {
-			return ch.ExchangeBind(v.Destination, v.RoutingKey, v.Source, false, pumps.ClientTable(v.Arguments))
+			return ch.ExchangeBind(v.Destination, v.RoutingKey, v.Source, false, tables.ForClient(v.Arguments))
 		}
-		err = ch.QueueBind(v.Destination, v.RoutingKey, v.Source, false, pumps.ClientTable(v.Arguments))
+		err = ch.QueueBind(v.Destination, v.RoutingKey, v.Source, false, tables.ForClient(v.Arguments))
 	}
 	return err
 }
 
 func unbind(ch *amqp091.Channel, b *topology.Binding) error {
 	if b.ToExchange {
-		return ch.ExchangeUnbind(b.Destination, b.RoutingKey, b.Source, false, pumps.ClientTable(b.Arguments))
+		return ch.ExchangeUnbind(b.Destination, b.RoutingKey, b.Source, false, tables.ForClient(b.Arguments))
 	}
-	return ch.QueueUnbind(b.Destination, b.RoutingKey, b.Source, pumps.ClientTable(b.Arguments))
+	return ch.QueueUnbind(b.Destination, b.RoutingKey, b.Source, tables.ForClient(b.Arguments))
 }
