@@ -2,13 +2,16 @@ package messaging
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A consumer of AMQP 1.0 may add annotations, which are keys with values, to a message when it settles the message
-// with the outcome "modified". The queue stores them with the message.
+// with the outcome "modified". A consumer of AMQP 0-9-1 may add them to a rejection. The queue stores them with the
+// message.
 
 // SettleAnnotated is like Settle for one delivery, but first adds annotations to the message. It ignores an unknown tag.
 // REQUIRES: the channel has no transactions and reads no stream.
@@ -27,6 +30,28 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 	if len(b.annotations) >= flushBytes {
 		b.flush()
 	}
+}
+
+// RejectAnnotated rejects one delivery as Settle does, and adds annotations to its dead letter. In a transaction, the
+// dead letter gets none.
+func (ch *Channel) RejectAnnotated(tag uint64, a entry.Annotations) error {
+	d, known := ch.unacked.peek(tag)
+	if !known || ch.transactions.open != nil || d.channelQueue.stream != nil || !d.channelQueue.deadLetters() {
+		return ch.Settle(tag, false, Rejected)
+	}
+	ch.SettleAnnotated(tag, Rejected, a)
+	return nil
+}
+
+// HasDeadLetterExchange reports whether a queue would dead-letter a rejected message, by an argument or by a policy.
+// It needs the permission to read the queue.
+func (ch *Channel) HasDeadLetterExchange(name string) (bool, error) {
+	q, err := ch.Declarer.QueueFor(name, users.Read)
+	if err != nil {
+		return false, err
+	}
+	_, _, _, has := queueargs.DeadLetterExchange(q)
+	return has, nil
 }
 
 // submitAnnotations submits the buffered annotations. They must reach the group before their messages are settled. A

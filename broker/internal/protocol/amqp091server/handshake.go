@@ -93,6 +93,7 @@ func serverProperties(c Config) amqp.Table {
 			"direct_reply_to":              true,
 			"mirrormq_named_readers":       true,
 			entry.ReleaseCapability:        true,
+			reasonsCapability:              true,
 		},
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.

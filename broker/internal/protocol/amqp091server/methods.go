@@ -116,6 +116,9 @@ func (ch *channel) topologyMethod(ctx context.Context, m amqp.Method) error {
 			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 		}, ch.later(m.NoWait, &amqp.ExchangeUnbindOk{}))
 	case *amqp.QueueDeclare:
+		if isReasonsRequest(m) {
+			return ch.reasonsRequest(m)
+		}
 		return ch.Declarer.DeclareQueue(ctx, declare.QueueSpec{
 			Name: m.Queue, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: m.Arguments,
 			Passive: m.Passive, SkipCounts: m.NoWait,
