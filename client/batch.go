@@ -34,18 +34,18 @@ func (c *Client) ConsumeBatches(ctx context.Context, queue string, size int, wai
 	}
 	batches := min(max(config.Concurrency, 1), math.MaxUint16/size) + 1
 	setDefault(&config.Prefetch, min(max(defaultPrefetch, batches*size), math.MaxUint16))
-	return c.runHandlers(ctx, queue, config, func(ctx, handling context.Context, k *consumer, arrivals <-chan *Delivery) {
+	return c.runHandlers(ctx, queue, config, func(run phases, k *consumer, arrivals <-chan *Delivery) {
 		due := make(chan []*Delivery)
 		k.workers.Go(func() {
 			defer close(due)
-			collect(handling, arrivals, due, size, wait)
+			collect(run.handling, arrivals, due, size, wait)
 		})
 		call := func(ctx context.Context, batch []*Delivery) error { return k.callBatch(ctx, batch, handler) }
 		for range k.config.Concurrency {
 			k.workers.Go(func() {
 				for batch := range due {
-					if handling.Err() == nil {
-						k.handle(ctx, handling, batch, call)
+					if run.handling.Err() == nil {
+						k.handle(run, batch, call)
 					}
 				}
 			})

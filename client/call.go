@@ -73,11 +73,14 @@ func (p *Producer) Call(ctx context.Context, request Message) (Message, error) {
 // Reply publishes the reply to a request, and returns as Publish does. It replaces the reply's
 // Exchange, RoutingKey and CorrelationID. A reply whose caller is gone is dropped without an error.
 //
-// If the request has no ReplyTo, Reply returns ErrInvalid, wrapped by Reject. So a Handler that returns
-// Reply's error does not get such a request again.
+// If the request has no ReplyTo, Reply returns ErrInvalid. If a Handler returns that error, the request
+// gets no retry: it is dead-lettered or set aside, like a body that Decode can't decode.
 func (p *Producer) Reply(ctx context.Context, request *Delivery, reply Message) error {
+	if request == nil {
+		return invalid("a reply needs its request")
+	}
 	if request.ReplyTo == "" {
-		return Reject(invalid("message %q from queue %q has no ReplyTo, so it can't be answered", request.MessageID, request.Queue))
+		return &unusableError{invalid("message %q from queue %q has no ReplyTo, so it can't be answered", request.MessageID, request.Queue)}
 	}
 	reply.Exchange, reply.RoutingKey, reply.CorrelationID = "", request.ReplyTo, request.CorrelationID
 	reply.DropUnroutable = true // RabbitMQ 3.10 would return even a direct reply that it has delivered.

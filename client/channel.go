@@ -11,6 +11,9 @@ import (
 const (
 	producerHeader = "x-producer"
 	sequenceHeader = "x-producer-sequence"
+	// numberHeader replaces both at other brokers, and only tells which message a basic.return means. Those brokers
+	// deliver all headers, and MirrorMQ would take a worker that passes the first two on for this producer.
+	numberHeader = "x-publish-number"
 )
 
 // returnsBuffer is how many returned messages a channel buffers.
@@ -71,7 +74,7 @@ func (e *encoder) publish(ch *channel, m *Message, sequence int64) (*amqp091.Def
 	if id == "" {
 		id = e.ids.of(e.name, sequence)
 	}
-	publishing := m.publishing(e.headersOf(m, sequence), id)
+	publishing := m.publishing(e.headersOf(m, sequence, ch.session.isMirrorMQ), id)
 	return ch.PublishWithDeferredConfirm(m.Exchange, m.RoutingKey, !m.DropUnroutable, false, publishing)
 }
 
@@ -108,7 +111,7 @@ func (i *ids) of(producer string, sequence int64) string {
 	return i.text[i.ends[at]:i.ends[at+1]]
 }
 
-func (e *encoder) headersOf(m *Message, sequence int64) Headers {
+func (e *encoder) headersOf(m *Message, sequence int64, toMirrorMQ bool) Headers {
 	_, numbered := m.Headers[producerHeader]
 	if e.producer == nil && m.AckQuorum == "" && !numbered {
 		return m.Headers
@@ -117,13 +120,15 @@ func (e *encoder) headersOf(m *Message, sequence int64) Headers {
 	for name, value := range m.Headers {
 		e.headers[name] = value
 	}
-	// A message that was consumed and is published again still has its first producer's headers. If
-	// these headers were kept, the broker would drop the message as a duplicate.
+	// A message that was consumed and is published again may still have its first producer's headers.
+	// If these headers were kept, the broker would drop the message as a duplicate.
 	delete(e.headers, producerHeader)
 	delete(e.headers, sequenceHeader)
-	if e.producer != nil {
+	if e.producer != nil && toMirrorMQ {
 		e.headers[producerHeader] = e.producer
 		e.headers[sequenceHeader] = sequence
+	} else if e.producer != nil {
+		e.headers[numberHeader] = sequence
 	}
 	if m.AckQuorum != "" {
 		e.headers["x-ack-quorum"] = m.AckQuorum

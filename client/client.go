@@ -105,6 +105,13 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 // The channel is closed when the client closes. A reader that falls behind misses the oldest changes.
 func (c *Client) Watch() <-chan Status { return c.watchers.watch() }
 
+// isClosed reports whether Close has begun.
+func (c *Client) isClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.closed
+}
+
 // Stats returns the client's counters.
 func (c *Client) Stats() Stats { return c.counts.snapshot() }
 

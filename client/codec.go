@@ -98,13 +98,15 @@ func (s *Sender[T]) SendAsync(ctx context.Context, value T) (Confirmation, error
 	return s.producer.PublishAsync(ctx, m)
 }
 
-// Decode returns a Handler that decodes each body as a T and passes it to the given function. The
-// Handler rejects a body that can't be decoded, since a retry would not help.
+// Decode returns a Handler that decodes each body as a T and passes it to the given function.
+//
+// A body that can't be decoded gets no retry, and is not dropped. It is dead-lettered if its queue has a
+// dead-letter exchange, and otherwise set aside: see Handler.
 func Decode[T any](codec Codec, handle func(ctx context.Context, value T, d *Delivery) error) Handler {
 	return func(ctx context.Context, d *Delivery) error {
 		var value T
 		if err := codec.Unmarshal(d.Body, &value); err != nil {
-			return Reject(fmt.Errorf("client: decode a %T: %w", value, err))
+			return &unusableError{fmt.Errorf("client: decode a %T: %w", value, err)}
 		}
 		return handle(ctx, value, d)
 	}

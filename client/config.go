@@ -49,7 +49,8 @@ type Config struct {
 	// nothing for 1.5 intervals. Default 10 s.
 	Heartbeat time.Duration
 	// Logger receives the client's events, such as a handler's errors. By default the client logs only
-	// the errors of a handler that it will call forever, to slog.Default().
+	// to slog.Default() what would otherwise go unnoticed: a handler's panic, the error of a message's last
+	// attempt, and the errors of a handler that it will call forever.
 	Logger *slog.Logger
 	// Observer is called for each publish and delivery, for traces and metrics. By default there is
 	// no observer, and so no overhead.

@@ -1,21 +1,32 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 )
 
 // Confirmation is the future result of an asynchronous publish.
+// The zero value is done, with the error ErrNotSent.
 type Confirmation struct{ record *pending }
 
+// unpublished is the record of the zero Confirmation.
+var unpublished = func() *pending {
+	r := new(pending)
+	r.refuse(ErrNotSent)
+	return r
+}()
+
+func (c Confirmation) pending() *pending { return cmp.Or(c.record, unpublished) }
+
 // Done returns a channel that is closed when the result is known.
-func (c Confirmation) Done() <-chan struct{} { return c.record.promise.done() }
+func (c Confirmation) Done() <-chan struct{} { return c.pending().promise.done() }
 
 // Err returns the error that Publish would have returned, or nil for a confirmed message. It also
 // returns nil until the channel from Done is closed.
 func (c Confirmation) Err() error {
-	if c.record.promise.kept() {
-		return c.record.err
+	if r := c.pending(); r.promise.kept() {
+		return r.err
 	}
 	return nil
 }
@@ -23,12 +34,13 @@ func (c Confirmation) Err() error {
 // Wait waits for the result and returns Err. If ctx ends first, Wait returns ctx's cause; the
 // publish itself continues.
 func (c Confirmation) Wait(ctx context.Context) error {
-	if c.record.promise.kept() {
-		return c.record.err
+	r := c.pending()
+	if r.promise.kept() {
+		return r.err
 	}
 	select {
-	case <-c.record.promise.done():
-		return c.record.err
+	case <-r.promise.done():
+		return r.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

@@ -44,16 +44,17 @@ type ConsumerConfig struct {
 	// message is requeued, so a handler that always fails is called forever.
 	OnFailure OnFailure
 	// RetryPauses lists the pause before each retry, such as 1 s, 10 s and 1 min; each is at most 47 days.
-	// It takes the place of Retry and OnFailure. The message waits in the broker, so the consumer handles
-	// other messages meanwhile, and the order is lost. If the last retry fails too, or the error is wrapped
-	// by Reject, the message is dead-lettered with the headers ErrorHeader and AttemptsHeader. It is
-	// dropped if the queue has no dead-letter exchange.
+	// It takes the place of Retry. The message waits in the broker, so the consumer handles
+	// other messages meanwhile, and the order is lost. If the last retry fails too, the message is
+	// dead-lettered with the headers ErrorHeader and AttemptsHeader. If the queue has no dead-letter
+	// exchange, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter, and by
+	// a broker that can't tell the consumer of that lack, such as RabbitMQ.
 	//
 	// A retry is a copy of the message, without its TTL, UserID and x-death history. The consumer declares
 	// the exchange mirrormq.retry.QUEUE for the copies. All consumers of the queue should set RetryPauses.
 	RetryPauses []time.Duration
 	// Drain is how long running handlers may continue after the consumer stops. After that time, their
-	// contexts are cancelled. Default 30 s.
+	// contexts are cancelled, and their errors count as no attempt. Default 30 s.
 	Drain time.Duration
 	// Exclusive makes this consumer the queue's only consumer.
 	Exclusive bool
@@ -67,7 +68,8 @@ type ConsumerConfig struct {
 	// passed to the handler, or to the caller's loop over the deliveries.
 	UntilEmpty bool
 	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
-	// messages. Settling a delivery then does nothing.
+	// messages. Settling a delivery then does nothing. When the consumer's context ends, the messages that
+	// it has received are still passed on, for up to Drain.
 	NoAck bool
 	// Identities asks the broker for Delivery.Identity. A standalone broker then delivers a message only after
 	// its fsync.
@@ -86,8 +88,8 @@ const (
 	// ThenRequeue requeues the message at its original position, so that it is delivered again.
 	// See Delivery.Fail.
 	ThenRequeue OnFailure = iota
-	// ThenDeadLetter rejects the message. It is dead-lettered, or dropped if the queue has no
-	// dead-letter exchange.
+	// ThenDeadLetter rejects the message. It is dead-lettered with the headers ErrorHeader and
+	// AttemptsHeader, or dropped if the queue has no dead-letter exchange.
 	ThenDeadLetter
 )
 
@@ -220,7 +222,9 @@ func whyEnded(ctx context.Context) error {
 }
 
 // Deliveries yields a queue's deliveries, across reconnects, until ctx ends or the caller's loop exits.
-// Settle each delivery before the loop exits: when it exits, unsettled deliveries are requeued.
+// Settle each delivery before the loop exits. The unsettled ones then return to the queue, which counts
+// as no attempt, so call Fail for a message that has failed. If the loop's body panics, all unsettled
+// deliveries that it has received count as failed.
 //
 //	for d, err := range c.Deliveries(ctx, "orders", client.ConsumerConfig{}) {
 //		if err != nil {
@@ -245,12 +249,18 @@ func (c *Client) Deliveries(ctx context.Context, queue string, config ConsumerCo
 			return
 		}
 		defer leave()
-		more := true
-		defer k.close() // Deferred, so that it also runs if the loop's body panics.
+		more, panicked := true, true
+		defer func() {
+			if panicked && k.current != nil && !k.config.NoAck {
+				k.current.failAtClose(k.current.lastTag)
+			}
+			k.close()
+		}()
 		err = k.each(ctx, func(d *Delivery) bool {
 			more = yield(d, nil)
 			return more
 		})
+		panicked = false
 		if err != nil && more {
 			yield(nil, err)
 		}
@@ -296,7 +306,7 @@ func (k *consumer) flush() error {
 	return k.config.Flush()
 }
 
-// close ends the current subscription, which requeues its unsettled deliveries.
+// close ends the current subscription, which releases its unsettled deliveries.
 func (k *consumer) close() {
 	if k.current != nil {
 		k.current.close()
@@ -316,8 +326,10 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 	for {
 		select {
 		case <-ctx.Done():
-			s.cancel()
+			k.finish(ctx, s, yield)
 			return true
+		case <-s.clogged:
+			k.renew(ctx, s)
 		case d, ok := <-s.deliveries:
 			if !ok || k.takenBack(ctx, s) {
 				return false
@@ -337,17 +349,31 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 				quiet = true
 				continue
 			}
-			if empty, err := s.empty(); err != nil || !empty {
+			if empty, err := s.empty(ctx); err != nil || !empty {
 				continue // An error closes the AMQP channel, and therefore also the Go channel s.deliveries.
 			}
-			// Deliveries that are still in flight arrive before the broker's reply to basic.cancel.
-			s.cancel()
-			for d := range s.deliveries {
-				if !yield(s.delivery(&d)) {
-					break
-				}
-			}
+			k.finish(ctx, s, yield)
 			return true
+		}
+	}
+}
+
+// finish cancels a subscription, and yields the deliveries that are still on their way, until ctx ends. With NoAck
+// they are the only copies of their messages, so finish goes on for ConsumerConfig.Drain.
+func (k *consumer) finish(ctx context.Context, s *subscription, yield func(*Delivery) bool) {
+	if s.noAck {
+		var cancel context.CancelFunc
+		ctx, cancel = outlast(ctx, k.config.Drain)
+		defer cancel()
+	}
+	s.cancel()
+	for ctx.Err() == nil {
+		select {
+		case d, ok := <-s.deliveries:
+			if !ok || !yield(s.delivery(&d)) {
+				return
+			}
+		case <-ctx.Done():
 		}
 	}
 }

@@ -93,6 +93,14 @@ func (d *declared) of(queue string) []Declaration {
 	return list
 }
 
+// deadLetters reports whether a queue was declared with a dead-letter exchange.
+func (d *declared) deadLetters(queue string) bool {
+	return slices.ContainsFunc(d.of(queue), func(item Declaration) bool {
+		q, _ := item.(Queue)
+		return q.arguments()["x-dead-letter-exchange"] != nil
+	})
+}
+
 // lockedFor is how long, after a reconnect, the client keeps trying to declare a queue that another
 // connection has locked. The lock may belong to the client's own previous connection, if the broker
 // has not yet noticed the end of that connection.
@@ -181,16 +189,24 @@ func (c *Client) call(ctx context.Context, fn func(*amqp091.Channel) error) erro
 		select {
 		case <-s.done:
 			timeout.Stop()
+		case <-ctx.Done():
+			timeout.Stop()
+			return context.Cause(ctx)
 		case <-timeout.C:
 			return err // The connection is healthy, so a retry would not help.
 		}
 	}
 }
 
+var errNilDeclaration = invalid("a declaration is nil")
+
 // Declare creates the given queues, exchanges and bindings in order, unless they exist, and
 // declares them again after each reconnect. It returns a *BrokerError if an item exists with
 // different properties (406) or access is refused (403).
 func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
+	if slices.Contains(items, nil) {
+		return errNilDeclaration
+	}
 	for _, item := range items {
 		if err := item.validate(); err != nil {
 			return err
@@ -221,7 +237,7 @@ func (c *Client) warnOf(item Declaration) {
 	if !is || q.Copies <= 0 {
 		return
 	}
-	if s := c.consuming.now(); s != nil && s.conn.Properties["broker"] == "MirrorMQ" {
+	if s := c.consuming.now(); s != nil && s.isMirrorMQ {
 		c.config.Logger.Warn("the broker does not act on these fields yet", "queue", q.Name, "fields", []string{"Copies"})
 	}
 }
@@ -230,6 +246,9 @@ func (c *Client) warnOf(item Declaration) {
 // them after a reconnect, even if the deletion fails. A missing item is not an error. In a Queue or
 // an Exchange, only the Name needs to be set.
 func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
+	if slices.Contains(items, nil) {
+		return errNilDeclaration
+	}
 	for _, item := range items {
 		id := item.id()
 		if b, is := item.(Binding); is {

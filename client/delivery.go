@@ -28,17 +28,24 @@ type Delivery struct {
 func (d *Delivery) Ack() error { return d.settle(ack) }
 
 // Reject removes the message from its queue and dead-letters it. Without a dead-letter exchange the
-// message is dropped.
+// message is dropped. To tell the dead letter why, let the handler return the function [Reject]'s error instead.
 func (d *Delivery) Reject() error { return d.settle(reject) }
 
-// Requeue puts the message back at its original position in the queue, for any consumer.
+// Requeue puts the message back at its original position in the queue, for any consumer. That counts
+// against the queue's DeliveryLimit, unless the queue has DelayedRetry.
 func (d *Delivery) Requeue() error { return d.settle(requeue) }
 
 // Fail is like Requeue, and reports a failed attempt. In a queue with DelayedRetry, only failures
 // count against the DeliveryLimit.
 func (d *Delivery) Fail() error { return d.settle(failure) }
 
-func (d *Delivery) settle(how settlement) error {
+func (d *Delivery) settle(how settlement) error { return d.settleWith(how, nil) }
+
+// settleWith is like settle. The reason, if any, holds the headers for the dead letter of a rejection.
+func (d *Delivery) settleWith(how settlement, reason Headers) error {
+	if d.subscription == nil {
+		return invalid("a Delivery that no consumer has received can't be settled")
+	}
 	if d.settled {
 		return ErrSettled
 	}
@@ -47,7 +54,7 @@ func (d *Delivery) settle(how settlement) error {
 	if s.noAck {
 		return nil
 	}
-	if !s.settle(d.tag, how) {
+	if !s.settle(d.tag, how, reason) {
 		s.counts.stale.Add(1)
 		return ErrStale
 	}

@@ -28,8 +28,8 @@
 //
 // After a reconnect, a [Producer] republishes its unconfirmed messages in order. Each message
 // carries the producer's name and a sequence number (the headers x-producer and x-producer-sequence).
-// MirrorMQ drops a message that it already has, so a retry creates no duplicate. RabbitMQ ignores
-// these headers, so on RabbitMQ a retry may deliver a message twice.
+// MirrorMQ drops a message that it already has, so a retry creates no duplicate. Other brokers don't
+// get these headers, so on RabbitMQ a retry may deliver a message twice.
 //
 // If the connection breaks while a handler runs, the message is delivered again, flagged as
 // redelivered. Handlers must tolerate that.

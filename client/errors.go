@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -66,16 +67,16 @@ func (e *UnroutableError) Error() string {
 type BatchError struct {
 	// Errors has an entry for each message, nil for a confirmed one.
 	Errors []error
-	failed int
 }
 
 func (e *BatchError) Error() string {
-	return fmt.Sprintf("client: %d of %d messages not confirmed; first error: %v", e.failed, len(e.Errors), e.Unwrap()[0])
+	failed := e.Unwrap()
+	return fmt.Sprintf("client: %d of %d messages not confirmed; first error: %v", len(failed), len(e.Errors), cmp.Or(failed...))
 }
 
 // Unwrap returns the errors of the messages that were not confirmed.
 func (e *BatchError) Unwrap() []error {
-	failed := make([]error, 0, e.failed)
+	var failed []error
 	for _, err := range e.Errors {
 		if err != nil {
 			failed = append(failed, err)
@@ -99,8 +100,8 @@ func (r *rejection) Error() string { return r.err.Error() }
 func (r *rejection) Unwrap() error { return r.err }
 
 // Reject wraps a handler's error so that the delivery is rejected at once instead of retried. The
-// message is dead-lettered, or dropped if its queue has no dead-letter exchange. Reject(nil)
-// returns nil.
+// message is dead-lettered with the error's text in ErrorHeader, or dropped if its queue has no
+// dead-letter exchange. Reject(nil) returns nil.
 func Reject(err error) error {
 	if err == nil {
 		return nil
@@ -112,6 +113,17 @@ func Reject(err error) error {
 func isRejection(err error) bool {
 	var final *rejection
 	return errors.As(err, &final)
+}
+
+// unusableError is the SDK's own verdict that no retry can help a message. Unlike a rejection, it drops nothing.
+type unusableError struct{ error }
+
+func (u *unusableError) Unwrap() error { return u.error }
+
+// isUnusable reports whether err is or wraps an unusableError.
+func isUnusable(err error) bool {
+	_, is := errors.AsType[*unusableError](err)
+	return is
 }
 
 // isRefusal reports whether a broker closed a channel or a connection because of a request. It

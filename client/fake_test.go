@@ -65,7 +65,7 @@ func startFake(t testing.TB, onPublish func(*fakeChannel, published)) *fakeBroke
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fakeBroker{t: t, listener: l, onPublish: onPublish, serve: (*fakeConn).play, properties: amqp.Table{}}
+	f := &fakeBroker{t: t, listener: l, onPublish: onPublish, serve: (*fakeConn).play, properties: amqp.Table{"broker": "MirrorMQ"}}
 	f.mu.conns = make(map[net.Conn]struct{})
 	f.wait.Go(f.accept)
 	t.Cleanup(f.stop)

@@ -30,7 +30,7 @@ const (
 	AfterAll RetryAfter = "all"
 	// AfterFailure delays a message after Delivery.Fail, a handler's last attempt or a lost connection.
 	AfterFailure RetryAfter = "failed"
-	// AfterReturn delays a message after Delivery.Requeue, a consumer timeout or a consumer's stop.
+	// AfterReturn delays a message after Delivery.Requeue or a consumer timeout.
 	AfterReturn RetryAfter = "returned"
 )
 

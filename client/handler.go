@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"runtime/debug"
 	"slices"
 	"time"
@@ -13,10 +12,6 @@ import (
 // ended.
 const abandonAfter = time.Second
 
-// failsForever is the log message for a handler's error if nothing in the consumer ends the retries.
-const failsForever = "handler failed, and by default it is called forever while it fails, even if the queue has a " +
-	"dead-letter exchange; to end that, set RetryPauses or OnFailure: ThenDeadLetter, or give the queue a delivery limit"
-
 // Handler handles a delivery. By default, a handler that always fails is called forever, even if the
 // queue has a dead-letter exchange. ConsumerConfig.RetryPauses or ThenDeadLetter ends that.
 //
@@ -25,14 +20,21 @@ const failsForever = "handler failed, and by default it is called forever while 
 // delivery as ConsumerConfig.OnFailure says. If the error is wrapped by Reject, the consumer rejects
 // the delivery at once. If the handler has settled the delivery itself, the consumer does nothing more.
 //
+// The consumer drops no message of its own accord. If it would dead-letter one, but the queue has no
+// dead-letter exchange, it logs the error and sets the message aside: the message stays unacknowledged
+// until the consumer stops or reconnects, and later messages pass it.
+//
 // When the consumer stops, the handler's ctx stays valid for ConsumerConfig.Drain, so that the handler
-// can finish. If the delivery's connection breaks, the handler keeps running and the message is
-// delivered again.
+// can finish. An error that the stop has caused counts as no attempt, and the message comes again. That
+// holds for any error after Drain, and before it for one that wraps the error of the consumer's context,
+// or ErrClosed.
+//
+// If the delivery's connection breaks, the handler keeps running and the message is delivered again.
 type Handler func(ctx context.Context, d *Delivery) error
 
 // Consume calls the handler for each of a queue's deliveries, across reconnects, until ctx ends. It
-// then stops taking deliveries, waits up to ConsumerConfig.Drain for running handlers, settles their
-// deliveries, and requeues all other deliveries. It returns:
+// then stops taking deliveries, waits up to ConsumerConfig.Drain for running handlers, and settles their
+// deliveries. All other deliveries return to the queue, which counts as no attempt. It returns:
 //   - nil if ctx ended;
 //   - ErrClosed if the client was closed;
 //   - ErrAbandoned if a handler is still running;
@@ -40,14 +42,14 @@ type Handler func(ctx context.Context, d *Delivery) error
 //
 // By default, a handler that always fails is called forever: see Handler.
 func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfig, handler Handler) error {
-	return c.runHandlers(ctx, queue, config, func(ctx, handling context.Context, k *consumer, arrivals <-chan *Delivery) {
+	return c.runHandlers(ctx, queue, config, func(run phases, k *consumer, arrivals <-chan *Delivery) {
 		call := func(ctx context.Context, one []*Delivery) error { return k.call(ctx, one[0], handler) }
 		for range k.config.Concurrency {
 			k.workers.Go(func() {
 				one := make([]*Delivery, 1)
 				for one[0] = range arrivals {
-					if ctx.Err() == nil { // A delivery that arrives just as ctx ends is requeued.
-						k.handle(ctx, handling, one, call)
+					if run.taking.Err() == nil { // A delivery that arrives just as the consumer stops is released.
+						k.handle(run, one, call)
 					}
 					one[0] = nil // Free the body while the worker waits.
 				}
@@ -56,17 +58,23 @@ func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfi
 	})
 }
 
+// phases holds the contexts of one call of Consume. They end in this order.
+type phases struct {
+	caller   context.Context // the argument of Consume
+	taking   context.Context // ends when the consumer starts no more attempts
+	handling context.Context // the handlers get this one
+}
+
 // startWorkers starts goroutines in k.workers, which handle the arrivals until that channel is closed.
-// ctx is the consumer's context, and handling is the context for the handlers.
-type startWorkers func(ctx, handling context.Context, k *consumer, arrivals <-chan *Delivery)
+type startWorkers func(run phases, k *consumer, arrivals <-chan *Delivery)
 
 // runHandlers runs a consumer with workers, from its subscription to its last ack.
-func (c *Client) runHandlers(ctx context.Context, queue string, config ConsumerConfig, start startWorkers) error {
+func (c *Client) runHandlers(caller context.Context, queue string, config ConsumerConfig, start startWorkers) error {
 	k, err := c.newConsumer(queue, config)
 	if err != nil {
 		return err
 	}
-	ctx, leave, err := c.enter(ctx)
+	ctx, leave, err := c.enter(caller)
 	if err != nil {
 		return err
 	}
@@ -81,10 +89,10 @@ func (c *Client) runHandlers(ctx context.Context, queue string, config ConsumerC
 		defer k.retrier.close()
 	}
 
-	handling, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	run, cancel := k.newPhases(caller, ctx)
 	defer cancel()
 	arrivals := make(chan *Delivery)
-	start(ctx, handling, k, arrivals)
+	start(run, k, arrivals)
 	err = k.each(ctx, func(d *Delivery) bool {
 		if k.retrier != nil && !k.retrier.admit(d) {
 			return true
@@ -92,20 +100,33 @@ func (c *Client) runHandlers(ctx context.Context, queue string, config ConsumerC
 		select {
 		case arrivals <- d:
 			return true
-		case <-ctx.Done():
+		case <-run.taking.Done():
 			return false
 		}
 	})
 	close(arrivals)
-	err = errors.Join(err, k.drain(cancel))
+	err = errors.Join(err, k.drain(run.handling, cancel))
 	k.close()
 	return err
 }
 
+// newPhases returns the phases of a consumer that stops when ctx ends. The function ends them at once.
+func (k *consumer) newPhases(caller, ctx context.Context) (phases, context.CancelFunc) {
+	handling, stopHandling := outlast(ctx, k.config.Drain)
+	if k.config.NoAck { // The received messages can't return to their queue.
+		return phases{caller, handling, handling}, stopHandling
+	}
+	taking, stopTaking := context.WithCancel(ctx)
+	return phases{caller, taking, handling}, func() {
+		stopTaking()
+		stopHandling()
+	}
+}
+
 // drain waits up to ConsumerConfig.Drain for the handlers. Then it cancels their context and waits
 // briefly again.
-func (k *consumer) drain(cancel context.CancelFunc) error {
-	soon, stop := context.WithTimeout(context.Background(), k.config.Drain)
+func (k *consumer) drain(handling context.Context, cancel context.CancelFunc) error {
+	soon, stop := context.WithTimeout(handling, k.config.Drain)
 	defer stop()
 	if wait(soon, &k.workers) == nil {
 		return nil
@@ -119,38 +140,37 @@ func (k *consumer) drain(cancel context.CancelFunc) error {
 	return nil
 }
 
-// handle calls the handler until the deliveries are settled. ctx is the consumer's context, and handling
-// is the context that the handler gets. handle overwrites the slice.
-func (k *consumer) handle(ctx, handling context.Context, open []*Delivery, call BatchHandler) {
+// handle calls the handler until the deliveries are settled, or the consumer stops. The close of the
+// subscription then releases them. handle overwrites the slice.
+func (k *consumer) handle(run phases, open []*Delivery, call BatchHandler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {
 		if open = slices.DeleteFunc(open, (*Delivery).discardIfStale); len(open) == 0 {
 			return
 		}
-		err := call(handling, open)
+		err := call(run.handling, open)
+		if err != nil {
+			k.logPanic(open, err)
+		}
 		if open = slices.DeleteFunc(open, func(d *Delivery) bool { return d.settled }); len(open) == 0 {
 			return
 		}
-		if err == nil {
+		switch {
+		case err == nil:
 			settleAll(open, ack)
 			return
-		}
-		if k.retrier != nil {
-			k.logFailure(open, k.retrier.isLast(open[0], err), err)
-			k.retrier.schedule(ctx, handling, slices.DeleteFunc(open, (*Delivery).discardIfStale), err)
+		case k.isInterrupted(run, err):
+			about(k.logger, open).Info("the consumer's stop has interrupted a handler", "reason", err)
+			return
+		case k.retrier != nil:
+			k.retrier.fail(run, open, err)
+			return
+		case isFinal(err) || open[0].Attempt >= k.config.Retry.Attempts:
+			k.giveUp(run, open, err)
 			return
 		}
-		last := isRejection(err) || open[0].Attempt >= k.config.Retry.Attempts
-		k.logFailure(open, last, err)
-		switch {
-		case last && k.deadLetters(err):
-			settleAll(open, reject)
-			return
-		case last:
-			settleAll(open, failure)
-			return
-		case sleep(ctx, pauses.pause()) != nil:
-			settleAll(open, requeue)
+		k.logRetry(open, err)
+		if sleep(run.taking, pauses.pause()) != nil {
 			return
 		}
 		for _, d := range open {
@@ -160,30 +180,23 @@ func (k *consumer) handle(ctx, handling context.Context, open []*Delivery, call 
 	}
 }
 
+// isInterrupted reports whether a handler has failed because its consumer stops. Many handlers use the context that
+// was given to Consume, which ends before their own.
+func (k *consumer) isInterrupted(run phases, err error) bool {
+	switch {
+	case run.handling.Err() != nil:
+		return true
+	case run.caller.Err() != nil && (errors.Is(err, run.caller.Err()) || errors.Is(err, context.Cause(run.caller))):
+		return true
+	}
+	stopping := run.caller.Err() != nil || k.client.isClosed()
+	return stopping && errors.Is(err, ErrClosed)
+}
+
 func settleAll(deliveries []*Delivery, how settlement) {
 	for _, d := range deliveries {
 		_ = d.settle(how) // If this fails, the delivery is stale and the broker redelivers the message.
 	}
-}
-
-// deadLetters reports whether the consumer rejects a message whose last attempt fails with err.
-func (k *consumer) deadLetters(err error) bool {
-	return k.retrier != nil || k.config.OnFailure == ThenDeadLetter || isRejection(err)
-}
-
-// logFailure logs a handler's error. Of a batch, it names the first message that is not settled.
-func (k *consumer) logFailure(failed []*Delivery, last bool, err error) {
-	text, logger := "handler failed", k.logger
-	if !k.deadLetters(err) && !k.config.NoAck {
-		text = failsForever
-		if k.client.config.Logger == noLogger { // An endless loop must not be silent.
-			logger = slog.Default().With("queue", k.queue)
-		}
-	}
-	if len(failed) > 1 {
-		logger = logger.With("batch", len(failed))
-	}
-	logger.Warn(text, "attempt", failed[0].Attempt, "last", last, "message", failed[0].MessageID, "reason", err)
 }
 
 // call calls the handler once.

@@ -10,12 +10,6 @@ const (
 	identityCapability = "mirrormq_message_identity"
 )
 
-// sendsIdentities reports whether the broker knows identityKey.
-func (s *session) sendsIdentities() bool {
-	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
-	return capabilities[identityCapability] == true
-}
-
 // cutIdentity removes the broker's header from a delivery, and returns its value.
 func (s *subscription) cutIdentity(d *amqp091.Delivery) string {
 	if !s.identifies {

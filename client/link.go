@@ -32,8 +32,9 @@ type link struct {
 	mu struct {
 		sync.Mutex
 		current *session
-		changed chan struct{} // closed when one of the other two fields changes
 		closed  bool
+		changed chan struct{} // closed when one of the two fields above changes
+		outage  error         // why the last connection ended, or why the last attempt to replace it failed
 	}
 }
 
@@ -73,9 +74,34 @@ func (l *link) session(ctx context.Context) (*session, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, l.explain(context.Cause(ctx))
 		}
 	}
+}
+
+// explain adds to the cause of a timeout what holds the link up, if anything does. It does not wrap a broker's error,
+// because that would claim that the caller's request was refused.
+func (l *link) explain(cause error) error {
+	l.mu.Lock()
+	current, outage := l.mu.current, l.mu.outage
+	l.mu.Unlock()
+	if current == nil && outage != nil {
+		return fmt.Errorf("no connection (%s): %w", outage.Error(), cause)
+	}
+	if current != nil {
+		if reason := current.blockedFor(); reason != "" {
+			return fmt.Errorf("the broker blocks publishers: %s: %w", reason, cause)
+		}
+	}
+	return cause
+}
+
+// noteOutage records why the link has no connection, and tells the watchers.
+func (l *link) noteOutage(broker string, reason error) {
+	l.mu.Lock()
+	l.mu.outage = reason
+	l.mu.Unlock()
+	l.notify(newStatus(l.role, Connecting, broker, reason))
 }
 
 // now returns the current connection, or nil if there is none.
@@ -112,7 +138,7 @@ func (l *link) run(ctx context.Context, s *session) {
 		l.set(nil)
 		l.counts.reconnects.Add(1)
 		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", reason)
-		l.notify(newStatus(l.role, Connecting, s.from.address, reason))
+		l.noteOutage(s.from.address, reason)
 		if time.Since(begun) > stableAfter {
 			shortLived = 0
 			pauses.reset()
@@ -153,7 +179,7 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 		}
 		pause := pauses.pause()
 		l.logger.Warn("no broker accepts the connection", "role", l.role, "pause", pause, "reason", err)
-		l.notify(newStatus(l.role, Connecting, lost, err))
+		l.noteOutage(lost, err)
 		if err := sleep(ctx, pause); err != nil {
 			return nil, err
 		}

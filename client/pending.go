@@ -33,6 +33,13 @@ type pending struct {
 	retryAt, again time.Time
 }
 
+// refuse ends an asynchronous publish that the producer has not accepted. No other goroutine knows the record yet.
+func (r *pending) refuse(err error) {
+	r.message = Message{}
+	r.ended, r.err = true, err
+	r.promise.resolve()
+}
+
 // settled reports whether the broker has confirmed or nacked the message, or the connection is
 // gone.
 func (r *pending) settled() bool {

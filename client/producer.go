@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -188,11 +189,13 @@ func (p *Producer) Publish(ctx context.Context, m Message) error {
 // PublishAsync publishes a message and returns as soon as the window has room for it. The
 // Confirmation reports the result. ctx bounds only the wait for the window; the producer's Timeout
 // bounds the whole publish. The message must not be changed before the Confirmation is done.
+//
+// If PublishAsync returns an error, the Confirmation is done, and has the same error.
 func (p *Producer) PublishAsync(ctx context.Context, m Message) (Confirmation, error) {
 	record := p.newRecord(&m)
 	if err := p.accept(ctx, record); err != nil {
-		record.message = Message{}
-		return Confirmation{}, err
+		record.refuse(err)
+		return Confirmation{record}, err
 	}
 	return Confirmation{record}, nil
 }
@@ -201,15 +204,14 @@ func (p *Producer) PublishAsync(ctx context.Context, m Message) (Confirmation, e
 // some were not confirmed.
 func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 	records := make([]*pending, 0, len(messages))
-	failed := &BatchError{Errors: make([]error, len(messages))}
 	for i := range messages {
 		record := p.newRecord(&messages[i])
 		if err := p.accept(ctx, record); err != nil {
-			record.err = err
-			record.promise.resolve()
+			record.refuse(err)
 		}
 		records = append(records, record)
 	}
+	results := make([]error, len(messages))
 	for i, record := range records {
 		select {
 		case <-record.promise.done():
@@ -217,13 +219,10 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 			p.abandon(record, context.Cause(ctx))
 			<-record.promise.done()
 		}
-		failed.Errors[i] = record.err
-		if record.err != nil {
-			failed.failed++
-		}
+		results[i] = record.err
 	}
-	if failed.failed > 0 {
-		return failed
+	if cmp.Or(results...) != nil {
+		return &BatchError{Errors: results}
 	}
 	return nil
 }
@@ -325,18 +324,9 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 	return nil
 }
 
-// notSent wraps err in ErrNotSent. If the broker blocks publishers, notSent adds the broker's reason.
-func (p *Producer) notSent(err error) error {
-	p.mu.Lock()
-	channel := p.mu.channel
-	p.mu.Unlock()
-	if channel == nil {
-		return fmt.Errorf("%w: no connection: %w", ErrNotSent, err)
-	}
-	if reason := channel.session.blockedFor(); reason != "" {
-		return fmt.Errorf("%w: the broker blocks publishers: %s: %w", ErrNotSent, reason, err)
-	}
-	return fmt.Errorf("%w: %w", ErrNotSent, err)
+// notSent returns the error for a message whose time ran out before the producer accepted it.
+func (p *Producer) notSent(cause error) error {
+	return fmt.Errorf("%w: %w", ErrNotSent, p.link.explain(cause))
 }
 
 // abandon fails a message whose caller has stopped waiting, unless the message has already ended. The
@@ -347,10 +337,7 @@ func (p *Producer) abandon(record *pending, cause error) {
 	if record.ended {
 		return
 	}
-	if ch := p.mu.channel; !record.sent && ch != nil && ch.session.blockedFor() != "" {
-		cause = fmt.Errorf("the broker blocks publishers: %s: %w", ch.session.blockedFor(), cause)
-	}
-	p.end(record, notConfirmed(record, cause))
+	p.end(record, notConfirmed(record, p.link.explain(cause)))
 	if p.mu.waiting.remove(record) || p.mu.backingOff.remove(record) {
 		p.window.leave(record.message.size())
 	}
@@ -370,11 +357,8 @@ func notConfirmed(r *pending, cause error) error {
 // end sets the result of a message that has none yet, and wakes its caller. REQUIRES: mu held.
 func (p *Producer) end(r *pending, err error) {
 	r.ended, r.err = true, err
-	if err != nil {
-		p.client.invalidateRooms(r, err)
-		if r.call != nil {
-			p.requestFailed(r.call, err)
-		}
+	if err != nil && r.call != nil {
+		p.requestFailed(r.call, err)
 	}
 	p.mu.live--
 	p.leave(r.generation)
@@ -402,6 +386,9 @@ func (p *Producer) unlock() {
 // message if it has not ended yet. The caller of Publish then owns the record. REQUIRES: mu held.
 func (p *Producer) finish(r *pending, err error) {
 	p.window.leave(r.message.size())
+	if err != nil {
+		p.client.invalidateRooms(r, err)
+	}
 	if r.done == nil {
 		r.message = Message{} // Free the body: r was allocated in a block with other records, which may keep r in memory.
 	}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -201,13 +203,16 @@ func (p *Producer) claim(r *pending) {
 // isReturned reports whether the given basic.return belongs to the message r.
 func (p *Producer) isReturned(r *pending, back *amqp091.Return) bool {
 	if !p.config.NotIdempotent {
-		return back.Headers[sequenceHeader] == r.sequence
+		return cmp.Or(back.Headers[sequenceHeader], back.Headers[numberHeader]) == r.sequence
 	}
-	id := r.message.MessageID
+	m := &r.message
+	id := m.MessageID
 	if id == "" {
 		id = messageID(p.name, r.sequence)
 	}
-	return back.MessageId == id && back.Exchange == r.message.Exchange && back.RoutingKey == r.message.RoutingKey
+	// An id alone identifies no publish: a received message keeps its id when it is published again.
+	sameRoute := back.Exchange == m.Exchange && back.RoutingKey == m.RoutingKey
+	return back.MessageId == id && sameRoute && !m.DropUnroutable && bytes.Equal(back.Body, m.Body)
 }
 
 func newUnroutableError(back *amqp091.Return) *UnroutableError {
@@ -230,7 +235,7 @@ func (p *Producer) expire() {
 	for _, unsent := range []*deque{&p.mu.waiting, &p.mu.backingOff} {
 		for range unsent.len {
 			if r := unsent.pop(); r.since.Before(due) {
-				p.finish(r, notConfirmed(r, ErrTimeout))
+				p.finish(r, notConfirmed(r, p.link.explain(ErrTimeout)))
 			} else {
 				unsent.push(r)
 			}
@@ -238,7 +243,7 @@ func (p *Producer) expire() {
 	}
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && !r.ended && r.since.Before(due) {
-			p.end(r, notConfirmed(r, ErrTimeout))
+			p.end(r, notConfirmed(r, p.link.explain(ErrTimeout)))
 		}
 	}
 }

@@ -37,8 +37,9 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 	if !strings.HasPrefix(p.Name(), "shop-") {
 		t.Errorf("the producer's name is %q, want shop-…", p.Name())
 	}
-	delete(got.Headers, "x-producer") // RabbitMQ delivers both headers.
-	delete(got.Headers, "x-producer-sequence")
+	if *onRabbitMQ {
+		delete(got.Headers, "x-publish-number")
+	}
 	want := sent
 	want.Headers = client.Headers{"a": "x", "n": int64(5), "x-ack-quorum": "all"}
 	if fmt.Sprintf("%+v", got.Message) != fmt.Sprintf("%+v", want) {

@@ -7,8 +7,6 @@ import (
 	"iter"
 	"slices"
 	"time"
-
-	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // FilterHeader holds a message's filter value, as a string. See ReaderConfig.Filters.
@@ -226,7 +224,7 @@ func (r *reader) take(d *Delivery, offset int64, yield func(*Record) bool) bool 
 // settleMark keeps the stored offset before a gap until a handled record has reported that gap.
 func (r *reader) settleMark(d *Delivery) {
 	if r.missed > 0 && r.config.StoreAs != "" {
-		d.subscription.settle(d.tag, requeue)
+		d.subscription.settle(d.tag, requeue, nil)
 	} else {
 		_ = d.Ack() // A lost ack does no harm.
 	}
@@ -234,8 +232,7 @@ func (r *reader) settleMark(d *Delivery) {
 
 // checkBroker returns an error if a connection can't serve the reader, which may be nil.
 func (r *reader) checkBroker(s *session) error {
-	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
-	if r != nil && r.config.StoreAs != "" && capabilities[namedReadersCapability] != true {
+	if r != nil && r.config.StoreAs != "" && !s.has(namedReadersCapability) {
 		return ErrNoStoredOffsets
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strings"
+	"slices"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -19,13 +19,16 @@ import (
 //     would need no copy, but it can neither take a list of pauses nor store an error.
 //  2. The copy goes through the retry exchange, a fanout exchange to which only the consumer's queue is
 //     bound. The default exchange would replace the routing key, which the dead letter needs.
-//  3. After the last attempt the copy has no delay, and is marked as exhausted. The consumer that gets
-//     it rejects it at once. A rejection can't add the error's text to the original, and publishing to
-//     the dead-letter exchange is no option, because a policy may name that exchange.
-//  4. If the broker refuses the copy, the consumer holds the original for the pause. A requeue would
-//     forget the attempt, so a message at the head of a full queue would fail forever.
+//  3. After the last attempt the message is rejected with its error: see failure.go. RabbitMQ can't add
+//     an error to a rejection. There the consumer publishes a last copy, without a delay and marked as
+//     exhausted, and the consumer that gets the copy rejects it at once. Publishing to the dead-letter
+//     exchange is no option, because a policy may name that exchange.
+//  4. The copy asks a full queue to refuse it, instead of dropping another message. The consumer then
+//     holds the original for the pause. A requeue would forget the attempt, so a message at the head of
+//     a full queue would fail forever.
 
-// Headers of a message that has failed in a consumer with RetryPauses.
+// Headers of a dead letter whose handler has failed, and of a retry with RetryPauses. With RabbitMQ, a
+// dead letter has them only if its consumer has RetryPauses.
 const (
 	// ErrorHeader holds the text of the handler's latest error, cut to 1,024 bytes.
 	ErrorHeader = "x-error"
@@ -38,10 +41,12 @@ const (
 
 const (
 	// retryPrefix is the prefix of the names of retry exchanges.
-	retryPrefix  = "mirrormq.retry."
-	maxErrorText = 1024
+	retryPrefix = "mirrormq.retry."
 	// delaysCapability is announced by MirrorMQ from format level 3, at which x-delay takes effect too.
 	delaysCapability = "mirrormq_link_producers"
+	// A queue nacks a message with withinLimitsHeader if it has no room, whatever its overflow mode.
+	withinLimitsHeader     = "x-mirrormq-within-limits"
+	withinLimitsCapability = "mirrormq_within_limits"
 )
 
 // retrier schedules the retries of one consumer. It is safe for concurrent use.
@@ -99,7 +104,7 @@ func (r *retrier) declare(ch *amqp091.Channel) error {
 // waiting room on its first use. But then a missing permission would show late, and RabbitMQ 3.10 loses
 // a quorum queue with its confirmed messages if it is killed just after the queue's creation.
 func (r *retrier) prepare(s *session, ch *amqp091.Channel) error {
-	if err := r.declare(ch); err != nil || hasDelays(s) {
+	if err := r.declare(ch); err != nil || s.has(delaysCapability) {
 		return r.explain(s, err)
 	}
 	for _, pause := range r.config.RetryPauses {
@@ -117,16 +122,10 @@ func (r *retrier) explain(s *session, err error) error {
 		return err
 	}
 	names := r.exchange
-	if !hasDelays(s) {
+	if !s.has(delaysCapability) {
 		names += " and " + roomPrefix + "*." + r.exchange
 	}
 	return fmt.Errorf("client: for RetryPauses, grant the user configure, write and read on %s, and write and read on the queue %s: %w", names, r.queue, err)
-}
-
-// hasDelays reports whether a connection's broker knows Message.DeliverAfter.
-func hasDelays(s *session) bool {
-	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
-	return capabilities[delaysCapability] == true
 }
 
 // admit prepares a delivery for the handler. If the delivery is an exhausted copy, admit rejects it and
@@ -156,16 +155,34 @@ func (r *retrier) admit(d *Delivery) bool {
 	return true
 }
 
-// schedule replaces failed deliveries by their copies. ctx is the consumer's context, and handling is
-// the context of the handlers.
-func (r *retrier) schedule(ctx, handling context.Context, failed []*Delivery, cause error) {
+// fail gives failed deliveries their next attempt, if they have one left. It overwrites the slice.
+func (r *retrier) fail(run phases, failed []*Delivery, cause error) {
+	var again, exhausted []*Delivery
+	for _, d := range slices.DeleteFunc(failed, (*Delivery).discardIfStale) {
+		if r.isLast(d, cause) {
+			exhausted = append(exhausted, d)
+		} else {
+			again = append(again, d)
+		}
+	}
+	if len(exhausted) > 0 {
+		r.giveUp(run, exhausted, cause)
+	}
+	if len(again) > 0 {
+		r.logRetry(again, cause)
+		r.schedule(run, again, cause)
+	}
+}
+
+// schedule replaces failed deliveries by their copies.
+func (r *retrier) schedule(run phases, failed []*Delivery, cause error) {
 	copies := make([]Message, len(failed))
 	for i, d := range failed {
 		copies[i] = r.copyOf(d, cause)
 	}
 	var refused *BatchError
-	if errors.As(r.producer.PublishBatch(handling, copies), &refused) {
-		_ = r.client.call(ctx, r.declare) // Somebody may have deleted the exchange. The next failure tries again.
+	if errors.As(r.producer.PublishBatch(run.handling, copies), &refused) {
+		_ = r.client.call(run.taking, r.declare) // Somebody may have deleted the exchange. The next failure tries again.
 	} else {
 		refused = &BatchError{Errors: make([]error, len(failed))}
 	}
@@ -188,7 +205,7 @@ func (r *retrier) schedule(ctx, handling context.Context, failed []*Delivery, ca
 }
 
 // hold hands a delivery to the consumer again after its pause. It returns early when the delivery's
-// subscription is closed, which requeues the message.
+// subscription is closed, which releases the message.
 func (r *retrier) hold(d *Delivery) {
 	closed := d.subscription.done
 	select {
@@ -206,7 +223,7 @@ func (r *retrier) hold(d *Delivery) {
 
 // isLast reports whether a delivery has no retry left after an error.
 func (r *retrier) isLast(d *Delivery, cause error) bool {
-	return isRejection(cause) || d.Attempt < 1 || d.Attempt > len(r.config.RetryPauses)
+	return isFinal(cause) || d.Attempt < 1 || d.Attempt > len(r.config.RetryPauses)
 }
 
 // copyOf returns the message that replaces a failed delivery.
@@ -217,23 +234,25 @@ func (r *retrier) copyOf(d *Delivery, cause error) Message {
 	for _, name := range []string{"x-delay", "x-opt-delivery-time", "x-delivery-count", "x-acquired-count", exhaustedHeader} {
 		delete(headers, name)
 	}
-	text := cause.Error()
-	headers[ErrorHeader] = strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
-	headers[AttemptsHeader], headers[exchangeHeader] = int64(d.Attempt), m.Exchange
+	maps.Copy(headers, reasonOf(d, cause))
+	headers[exchangeHeader] = m.Exchange
 	// The broker accepts only the publisher's own UserID, and a delayed message can't have a TTL everywhere.
 	m.Exchange, m.Headers, m.UserID, m.TTL = r.exchange, headers, "", 0
 
 	// The broker that delivered the message is known even while the producer reconnects.
 	from := d.subscription.session
-	if from.conn.Properties["broker"] == "MirrorMQ" {
+	if from.isMirrorMQ {
 		// A queue with Deduplication would confirm and drop the copy, unless it has this header. The
 		// capabilities don't tell, because the cluster may have been upgraded since the connection began.
 		headers["x-death"] = []any{}
 	}
+	if from.has(withinLimitsCapability) {
+		headers[withinLimitsHeader] = true
+	}
 	switch {
 	case r.isLast(d, cause):
 		headers[exhaustedHeader] = true
-	case hasDelays(from):
+	case from.has(delaysCapability):
 		m.DeliverAfter = r.config.RetryPauses[d.Attempt-1]
 	default:
 		m.Delay = r.config.RetryPauses[d.Attempt-1]

@@ -29,6 +29,12 @@ func (r *runs) add(tag uint64) {
 	}
 }
 
+// has reports whether a tag is in the set. O(log runs).
+func (r runs) has(tag uint64) bool {
+	i, _ := slices.BinarySearchFunc(r, tag, func(run run, tag uint64) int { return cmp.Compare(run.last, tag) })
+	return i < len(r) && r[i].first <= tag
+}
+
 // cut removes the first run if that run begins with the given tag, and returns the run's last tag.
 // O(runs).
 func (r *runs) cut(first uint64) (last uint64, ok bool) {

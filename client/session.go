@@ -26,6 +26,8 @@ type session struct {
 	done chan struct{} // closed when the connection is gone
 	err  error         // why the connection ended; set before session.done is closed
 
+	isMirrorMQ bool
+
 	warned   chan struct{} // holds a token after the broker has said that it is partitioned
 	warnedAt atomic.Pointer[time.Time]
 
@@ -47,6 +49,7 @@ func openSession(ctx context.Context, c *Config, to endpoint, role Role, notify 
 		return nil, &ConnectError{Broker: to.address, User: to.user, Vhost: to.vhost, Err: err, Kind: KindOf(err)}
 	}
 	s := &session{conn: conn, pipe: pipe, from: to, done: make(chan struct{}), warned: make(chan struct{}, 1)}
+	s.isMirrorMQ = conn.Properties["broker"] == "MirrorMQ"
 	s.mu.free = make(chan struct{})
 	close(s.mu.free)
 	closed := conn.NotifyClose(make(chan *amqp091.Error, 1))
@@ -95,6 +98,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties[hearsPartitionProperty] = true
+	config.Properties[releaseOnCloseProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
 	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {
@@ -134,6 +138,12 @@ func (s *session) watch(closed <-chan *amqp091.Error, blocked <-chan amqp091.Blo
 			return
 		}
 	}
+}
+
+// has reports whether the broker has announced a capability.
+func (s *session) has(capability string) bool {
+	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
+	return capabilities[capability] == true
 }
 
 // gone reports whether the connection is gone.

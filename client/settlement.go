@@ -18,6 +18,13 @@ const (
 	replaced // acks a failed message whose copy is confirmed; Stats.Acked does not count it
 )
 
+// refusal is any settlement of a delivery but an ack.
+type refusal struct {
+	tag    uint64
+	how    settlement
+	reason Headers // the headers for the dead letter of a rejection; may be nil
+}
+
 // settlements sends one channel's acks and nacks to the broker. One goroutine writes them.
 // Settlements that arrive during a write form the next batch, and consecutive tags share one ack.
 type settlements struct {
@@ -27,9 +34,11 @@ type settlements struct {
 
 	mu struct {
 		sync.Mutex
-		acks   []uint64 // delivery tags
-		others map[uint64]settlement
-		closed bool
+		acks     []uint64 // delivery tags
+		refusals []refusal
+		closed   bool
+		// The deliveries up to this tag have failed, unless they are settled before the close.
+		failedThrough uint64
 	}
 
 	// The goroutine settlements.run owns these two fields. All tags up to and including s.low are
@@ -40,13 +49,12 @@ type settlements struct {
 
 func newSettlements(ch *amqp091.Channel) *settlements {
 	s := &settlements{channel: ch, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	s.mu.others = make(map[uint64]settlement)
 	go s.run()
 	return s
 }
 
 // settle queues a delivery's outcome. It returns false if the channel is gone.
-func (s *settlements) settle(tag uint64, how settlement) bool {
+func (s *settlements) settle(tag uint64, how settlement, reason Headers) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.closed || s.channel.IsClosed() {
@@ -55,10 +63,17 @@ func (s *settlements) settle(tag uint64, how settlement) bool {
 	if how == ack || how == replaced {
 		s.mu.acks = append(s.mu.acks, tag)
 	} else {
-		s.mu.others[tag] = how
+		s.mu.refusals = append(s.mu.refusals, refusal{tag, how, reason})
 	}
 	signal(s.wake)
 	return true
+}
+
+// failAtClose makes close report each unsettled delivery up to a tag as a failure.
+func (s *settlements) failAtClose(through uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.failedThrough = through
 }
 
 // close sends the remaining settlements, and waits at most closeTimeout until they are sent.
@@ -76,33 +91,46 @@ func (s *settlements) run() {
 	for range s.wake {
 		s.mu.Lock()
 		acks, s.mu.acks = s.mu.acks, acks[:0]
-		others := s.mu.others
-		if len(others) > 0 {
-			s.mu.others = make(map[uint64]settlement)
-		} else {
-			others = nil
-		}
-		closed := s.mu.closed
+		refusals, closed, failedThrough := s.mu.refusals, s.mu.closed, s.mu.failedThrough
+		s.mu.refusals = nil
 		s.mu.Unlock()
-		if s.write(acks, others) != nil || closed {
+		if s.write(acks, refusals) != nil {
+			return
+		}
+		if closed {
+			_ = s.write(nil, s.failures(failedThrough)) // A broken channel counts as a failure too.
 			return
 		}
 	}
 }
 
-// write sends a batch of settlements to the broker.
-func (s *settlements) write(acks []uint64, others map[uint64]settlement) error {
-	for tag, how := range others {
-		var err error
-		if how == failure {
-			err = s.channel.Reject(tag, true)
-		} else {
-			err = s.channel.Nack(tag, false, how == requeue)
+// failures returns a failure for each unsettled delivery up to a tag.
+func (s *settlements) failures(through uint64) (list []refusal) {
+	for tag := s.low + 1; tag <= through; tag++ {
+		if !s.ahead.has(tag) {
+			list = append(list, refusal{tag: tag, how: failure})
 		}
-		if err != nil {
+	}
+	return list
+}
+
+func (s *settlements) refuse(r refusal) error {
+	switch {
+	case r.how == failure:
+		return s.channel.Reject(r.tag, true)
+	case r.reason != nil:
+		return rejectWithReason(s.channel, r.tag, r.reason)
+	}
+	return s.channel.Nack(r.tag, false, r.how == requeue)
+}
+
+// write sends a batch of settlements to the broker.
+func (s *settlements) write(acks []uint64, refusals []refusal) error {
+	for _, r := range refusals {
+		if err := s.refuse(r); err != nil {
 			return err
 		}
-		s.ahead.add(tag)
+		s.ahead.add(r.tag)
 	}
 	slices.Sort(acks)
 	through, rest := s.advance(acks)

@@ -2,8 +2,17 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+)
+
+const (
+	// releaseOnCloseProperty is a client property. With it, the close of a channel releases the unsettled messages:
+	// they are ready again at once, and their return counts as no attempt. So the SDK must report each failure.
+	releaseOnCloseProperty = "mirrormq_release_on_close"
+	// releaseCapability is announced by brokers that know the property.
+	releaseCapability = "mirrormq_releases"
 )
 
 // subscription is a consumer on one AMQP channel over one connection.
@@ -18,8 +27,12 @@ type subscription struct {
 	deliveries <-chan amqp091.Delivery
 	closed     chan *amqp091.Error
 	revoked    chan string // receives the broker's basic.cancel
-	stopped    bool        // the application has ended the subscription
 	counts     *counters
+	lastTag    uint64 // the tag of the newest delivery that the consumer has passed on
+
+	// aside counts the deliveries that are set aside. The channel clogged holds a token when they fill the prefetch.
+	aside   atomic.Int64
+	clogged chan struct{}
 }
 
 // subscribe opens a channel and consumes on it.
@@ -32,7 +45,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 		fresh := &subscription{
 			session: s, channel: ch, tag: k.tag, queue: k.queue, noAck: k.config.NoAck,
 			closed: ch.NotifyClose(make(chan *amqp091.Error, 1)), revoked: ch.NotifyCancel(make(chan string, 1)),
-			counts: &k.client.counts, identifies: k.config.Identities && s.sendsIdentities(),
+			counts: &k.client.counts, identifies: k.config.Identities && s.has(identityCapability), clogged: make(chan struct{}, 1),
 		}
 		err = ch.Qos(max(k.config.Prefetch, 0), 0, false)
 		if err == nil && k.retrier != nil {
@@ -52,6 +65,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 
 // delivery wraps one of the subscription's AMQP deliveries.
 func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
+	s.lastTag = d.DeliveryTag
 	s.counts.delivered.Add(1)
 	if d.Redelivered {
 		s.counts.redelivered.Add(1)
@@ -66,7 +80,6 @@ func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
 // cancel cancels the consumer. Deliveries in flight still arrive, and then the deliveries channel
 // is closed. Received deliveries can still be settled.
 func (s *subscription) cancel() {
-	s.stopped = true
 	withCloseTimeout(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails harmlessly if the channel is gone.
 }
 
@@ -86,17 +99,19 @@ func (k *consumer) takenBack(ctx context.Context, s *subscription) bool {
 }
 
 // empty reports whether the queue has no ready messages.
-func (s *subscription) empty() (bool, error) {
-	q, err := s.channel.QueueDeclarePassive(s.queue, false, false, false, false, nil)
+func (s *subscription) empty(ctx context.Context) (bool, error) {
+	q, err := within(ctx, func() (amqp091.Queue, error) {
+		return s.channel.QueueDeclarePassive(s.queue, false, false, false, false, nil)
+	}, func(amqp091.Queue) {})
 	return q.Messages == 0, err
 }
 
-// close sends the pending acks and nacks, requeues the unsettled deliveries, and closes the channel.
+// close sends the pending acks and nacks, and closes the channel, which releases the unsettled deliveries.
 func (s *subscription) close() {
 	s.settlements.close()
-	nack := s.stopped && !s.noAck
+	nack := !s.noAck && !s.session.has(releaseCapability)
 	withCloseTimeout(func() { // The channel may be closed already.
-		if nack { // Closing the channel would requeue the deliveries too, but as failures.
+		if nack { // At this broker a close counts as a failure. A nack doesn't, if the queue has delayed retry.
 			_ = s.channel.Nack(0, true, true)
 		}
 		_ = s.channel.Close()
@@ -115,8 +130,12 @@ func withCloseTimeout(fn func()) {
 }
 
 // within runs fn and returns its result. If ctx ends first, within returns ctx's cause. If fn
-// succeeds after that, its result is passed to drop for cleanup.
+// succeeds after that, its result is passed to drop for cleanup. If ctx has ended already, fn doesn't run.
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
+	var none T
+	if ctx.Err() != nil {
+		return none, context.Cause(ctx)
+	}
 	type result struct {
 		value T
 		err   error
@@ -136,6 +155,5 @@ func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, 
 			drop(r.value)
 		}
 	}()
-	var none T
 	return none, context.Cause(ctx)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -21,6 +22,9 @@ func fetchToken(ctx context.Context, source oauth2.TokenSource) (*oauth2.Token, 
 	fetched := make(chan result, 1)
 	go func() {
 		token, err := source.Token()
+		if token == nil && err == nil {
+			err = errors.New("it returned no token")
+		}
 		fetched <- result{token, err}
 	}()
 	select {
