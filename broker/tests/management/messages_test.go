@@ -210,7 +210,7 @@ func TestRefusedMessagesStayInSourceQueue(t *testing.T) {
 	count := func(name string) uint64 {
 		return bt.Decode[apitypes.Queue](t, bt.Request(t, b, bt.Guest, "GET", "queues/%2f/"+name, "", 200)).Messages
 	}
-	c.Eventually("the dead letters to arrive", func() bool { return count("from") == 2 && count("dying") == 1 && count("full") == 2 })
+	c.Eventually("the counts of the queues", func() bool { return count("from") == 2 && count("dying") == 1 && count("full") == 2 })
 	bt.ValueOf[amqp091.Queue](t)(ch.QueueDeclare("mine", false, false, true, false, nil))
 	bt.Request(t, b, bt.Guest, "GET", "queues/%2f/mine/messages", "", 409)
 	bt.Request(t, b, bt.Guest, "POST", "queues/%2f/from/messages/move", `{"to":"mine"}`, 409)

@@ -100,27 +100,63 @@ func TestARestoreFailsIfATighterLimitWouldDropMessages(t *testing.T) {
 	}
 	limit(`"max-length":2`, 201)
 	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", single, 409), "nothing was changed")
-	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", both, 409), "3 messages for it, but the policies here give it max-length 2")
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", both, 409), "max-length 2 here, and has no room for 1 of the backup's 3 messages")
 	limit(`"max-length-bytes":5`, 204)
-	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?vhost=%2f&queue=q", both, 409), "6 bytes for it")
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?vhost=%2f&queue=q", both, 409), "max-length-bytes 5 here")
 	limit(`"max-length":3,"max-length-bytes":6`, 204)
 	bt.RestoreTo(t, to, "", both, 200)
 	bt.NewClient(t, to).ExpectQueue("q", "aa bb cc")
 }
 
-func TestARestoreReportsTheMessagesThatItsQueuesDrop(t *testing.T) {
+func TestARestoreGivesBackAllThatALimitedQueueHeld(t *testing.T) {
+	t.Parallel()
+	from, source := bt.StartWithClient(t)
+	queues := map[string]amqp091.Table{
+		"short":       {"x-max-length": 100},
+		"small":       {"x-max-length-bytes": 400},
+		"rejects-dlx": {"x-max-length": 100, "x-overflow": "reject-publish-dlx"},
+	}
+	for queue, arguments := range queues {
+		source.Declare(queue, arguments)
+		source.PublishAll("", queue, fourBytes(0, 50)...)
+		for range 50 {
+			_, _, err := source.Get(queue, false)
+			bt.Must(t, err)
+		}
+		source.PublishAll("", queue, fourBytes(50, 150)...)
+	}
+	saved := bt.BackupOf(t, from, "")
+
+	to, c := bt.StartWithClient(t)
+	if done := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, "", saved, 200)); done.Messages != 450 || done.Dropped != nil {
+		t.Errorf("the result is %+v, want 450 messages and no dropped ones", done)
+	}
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "?append=true", saved, 409), "no room for 150 of the backup's 150 messages")
+	for queue := range queues {
+		for _, want := range fourBytes(0, 150) {
+			if d, _, err := c.Get(queue, true); err != nil || string(d.Body) != string(want.Body) {
+				t.Fatalf(bt.BrokenPromise+"queue %s gave %q (%v), want %s", queue, d.Body, err, want.Body)
+			}
+		}
+	}
+	c.PublishAll("", "short", fourBytes(0, 150)...)
+	wait.For(t, "the queue keeps its own limit again", func() bool { return c.Messages("short") == 100 })
+}
+
+func TestARestoreFailsIfAStreamKeepsLessHere(t *testing.T) {
+	t.Parallel()
+	from, source := bt.StartWithClient(t)
+	source.Declare("s", amqp091.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 500})
+	source.PublishAll("", "s", fourBytes(0, 300)...)
+	to, _ := bt.StartBroker(t)
+	bt.Request(t, to, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"s","definition":{"max-length-bytes":1000}}`, 201)
+	testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", bt.BackupOf(t, from, ""), 409), "of the backup's 300 messages")
+}
+
+func TestARestoreReportsTheMessagesThatHaveExpired(t *testing.T) {
 	t.Parallel()
 	from, source := bt.StartWithClient(t)
 	source.Declare("brief", nil)
-	source.Declare("dead", nil)
-	source.Declare("lettered", amqp091.Table{"x-max-length": int32(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-	source.Declare("short", amqp091.Table{"x-max-length": int32(2)})
-	for _, queue := range []string{"lettered", "short"} {
-		source.PublishConfirmed(queue, bt.Texts("unacked")...)
-		_, _, err := source.Get(queue, false)
-		bt.Must(t, err)
-		source.PublishConfirmed(queue, bt.Texts("a b")...)
-	}
 	held := bt.ValueOf[<-chan amqp091.Delivery](t)(source.Consume("brief", "", false, false, false, false, nil))
 	source.PublishConfirmed("brief", bt.Expiring("no-time-left", "0"), amqp091.Publishing{Body: []byte("keeps-having-no-ttl")})
 	bt.Next(t, held)
@@ -128,18 +164,9 @@ func TestARestoreReportsTheMessagesThatItsQueuesDrop(t *testing.T) {
 
 	to, _ := bt.StartBroker(t)
 	bt.Request(t, to, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":"brief","definition":{"message-ttl":0}}`, 201)
-	for _, c := range []struct {
-		query  string
-		excess uint64
-	}{{"", 1}, {"?append=true", 3}} {
-		want := []apitypes.Dropped{
-			{Vhost: "/", Queue: "brief", Reason: "expired", Messages: 1},
-			{Vhost: "/", Queue: "lettered", Reason: "over_length_limit", Messages: c.excess},
-			{Vhost: "/", Queue: "short", Reason: "over_length_limit", Messages: c.excess},
-		}
-		if got := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, c.query, saved, 200)).Dropped; !slices.Equal(got, want) {
-			t.Errorf("restore%s reports %v as dropped, want %v", c.query, got, want)
-		}
-		bt.NewClient(t, to).ExpectQueue("brief", "keeps-having-no-ttl")
+	want := []apitypes.Dropped{{Vhost: "/", Queue: "brief", Reason: "expired", Messages: 1}}
+	if got := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, "", saved, 200)).Dropped; !slices.Equal(got, want) {
+		t.Errorf("the restore reports %v as dropped, want %v", got, want)
 	}
+	bt.NewClient(t, to).ExpectQueue("brief", "keeps-having-no-ttl")
 }

@@ -89,14 +89,12 @@ func TestAnExclusiveConsumerMovesWhileItsMessagesReturn(t *testing.T) {
 	bt.ExpectRange(t, after, 5, 10)
 }
 
-func TestADrainKeepsFlagsPrioritiesAndTTLsAndPassesLengthLimits(t *testing.T) {
+func TestADrainKeepsFlagsPrioritiesAndTTLs(t *testing.T) {
 	t.Parallel()
 	s := startSides(t)
 	old, here := bt.NewClient(t, s.old), bt.NewClient(t, s.here)
-	old.Declare("full", amqp091.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"})
 	old.Declare("ranked", amqp091.Table{"x-max-priority": int32(5)})
 	old.Declare("brief", nil)
-	old.PublishConfirmed("full", bt.Texts("c d")...)
 	old.PublishConfirmed("ranked", amqp091.Publishing{Body: []byte("high"), Priority: 4})
 	old.PublishConfirmed("brief", bt.Texts("late")...)
 	for _, queue := range []string{"ranked", "brief"} {
@@ -106,13 +104,11 @@ func TestADrainKeepsFlagsPrioritiesAndTTLsAndPassesLengthLimits(t *testing.T) {
 	}
 	s.start()
 	bt.Request(t, s.here, bt.Guest, "PUT", "policies/%2F/ttl", `{"pattern":"^brief$","definition":{"message-ttl":300}}`, 201)
-	here.PublishConfirmed("full", bt.Texts("a b")...)
 	here.PublishConfirmed("ranked", bt.Texts("low")...)
 	s.request("drain?force=true")
-	for queue, moved := range map[string]uint64{"full": 2, "ranked": 1, "brief": 1} {
+	for queue, moved := range map[string]uint64{"ranked": 1, "brief": 1} {
 		s.awaitBridge(queue, "the drain of "+queue, func(q apitypes.MigrationQueue) bool { return q.Moved == moved })
 	}
-	here.ExpectQueue("full", "a b c d")
 	ranked := here.Subscribe("ranked")
 	if high, low := bt.Next(t, ranked), bt.Next(t, ranked); string(high.Body) != "high" || !high.Redelivered || low.Redelivered {
 		t.Errorf("got %s and then %s, want the flagged message of high priority, and then an unflagged one", bt.Marked(high), bt.Marked(low))

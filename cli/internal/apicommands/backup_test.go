@@ -57,10 +57,9 @@ func TestABackupIsMadeCheckedAndRestored(t *testing.T) {
 	clitest.Shell{URL: to}.Run(t, "", "get", "b").WantMessages(t, "4\n").Want(t, exit.OK)
 	clitest.Run(t, "", "policy", "set", "short", "^a$", "--max-length", "4", "--api", other).Want(t, exit.OK)
 	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.OK)
-	clitest.Run(t, "", "restore", file, "--append", "--api", other).
-		Want(t, exit.OK, `warning: queue "a" in vhost "/" dropped 2 messages during the restore: over_length_limit`)
-	clitest.Run(t, "", "policy", "set", "short", "^a$", "--max-length", "2", "--api", other).Want(t, exit.OK)
-	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.Refused, `mirrormq: queue "a" in vhost "/" would drop`)
+	clitest.Run(t, "", "restore", file, "--append", "--api", other).Want(t, exit.Refused,
+		`queue "a" in vhost "/" has max-length 4 here, holds 3 messages, and has no room for 2 of the backup's 3 messages`, "raise that limit")
+	clitest.Shell{URL: to}.Run(t, "", "consume", "a", "--count", "4").WantMessages(t, "1\n2\n3\n1\n").Want(t, exit.OK)
 
 	saved, err := os.ReadFile(file)
 	if err != nil {

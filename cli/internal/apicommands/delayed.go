@@ -91,7 +91,7 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}
 	if verb == "release" {
-		defer watchDrops(c, queue).warn(verb, 0)
+		defer watchDrops(c, queue).warn(verb)
 	}
 	var total uint64
 	for more := true; more; {

@@ -22,7 +22,7 @@ const (
 	settlePolls = 10
 )
 
-// dropWatch finds the messages that a queue drops while a command fills it. Like a restore, it compares
+// dropWatch finds the messages that a queue drops while its delayed messages are released. Like a restore, it compares
 // the queue's counts of removed messages. It never fails the command: without counts, it warns of that.
 type dropWatch struct {
 	c      *cli.Context
@@ -33,18 +33,14 @@ type dropWatch struct {
 
 // queueCounts is a part of a queue from the API.
 type queueCounts struct {
-	Removed   *figures.Removed `json:"messages_removed"` // nil from a broker of release 0.3.0
-	Unacked   uint64           `json:"messages_unacknowledged"`
-	Arguments map[string]any   `json:"arguments"`
-	Policy    map[string]any   `json:"effective_policy_definition"`
+	Removed *figures.Removed `json:"messages_removed"` // nil from a broker of release 0.3.0
+	Unacked uint64           `json:"messages_unacknowledged"`
 }
 
-// watchDrops begins to watch a queue. If the name is "", it watches nothing.
+// watchDrops begins to watch a queue.
 func watchDrops(c *cli.Context, queue string) dropWatch {
 	w := dropWatch{c: c, queue: queue}
-	if queue != "" {
-		w.before, w.err = w.count()
-	}
+	w.before, w.err = w.count()
 	return w
 }
 
@@ -77,10 +73,9 @@ func (w dropWatch) settled() (*queueCounts, error) {
 	return last, err
 }
 
-// warn prints what the queue has dropped during the action. refused is the number of messages that the
-// queue has refused meanwhile.
-func (w dropWatch) warn(action string, refused int) {
-	if w.queue == "" || exit.IsNotFound(w.err) { // The command itself reports a missing queue.
+// warn prints what the queue has dropped during the action.
+func (w dropWatch) warn(action string) {
+	if exit.IsNotFound(w.err) { // The command itself reports a missing queue.
 		return
 	}
 	now, err := w.settled()
@@ -89,13 +84,8 @@ func (w dropWatch) warn(action string, refused int) {
 		return
 	}
 	for _, why := range []figures.Removal{figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit} {
-		switch was, is := w.before.Removed[why], now.Removed[why]; {
-		case is <= was:
-		case why != figures.OverLengthLimit || refused == 0:
+		if was, is := w.before.Removed[why], now.Removed[why]; is > was {
 			warnDropped(w.c, w.c.String("vhost"), w.queue, is-was, action, why.String())
-		case now.Arguments["x-dead-letter-exchange"] != nil || now.Policy["dead-letter-exchange"] != nil:
-			// The queue has reject-publish-dlx. Without that exchange, the refused messages stay in their queue.
-			ui.Say(w.c, "warning: the refused messages have left their queue: queue %q sent them to its dead-letter exchange", w.queue)
 		}
 	}
 }

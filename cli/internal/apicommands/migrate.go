@@ -21,7 +21,8 @@ const lookTime = 2 * time.Minute
 const migrateHelp = `The cluster copies the definitions of the old broker, and bridges its queues. Then
 you move publishers and consumers, one by one, in any order. Once the old broker has
 no clients, the cluster drains it. The command exits with 0 when the migration is
-ready for --finish. Until then, --back returns everything to the old broker.
+ready for --finish. Until then, --back returns everything to the old broker. If a
+full queue without consumers holds the drain up, the command exits with 5.
 
 The cluster does the work and keeps the state, so Ctrl-C is safe. Type the command
 again, even without --from, to see the state.
@@ -69,6 +70,11 @@ var migrationChanges = []string{"back", "forward", "drain", "finish", "cancel"}
 
 func namesOldBroker(c *cli.Context) bool { return c.IsSet("from") || c.IsSet("from-api") }
 
+// namesDestination reports whether a dry run asks a cluster, instead of a broker that it starts for the trial.
+func namesDestination(c *cli.Context) bool {
+	return c.IsSet("to") || c.IsSet("api") || cmdline.IsTyped(c, "url")
+}
+
 func migrate(c *cli.Context) error {
 	if err := checkMigrateFlags(c); err != nil {
 		return err
@@ -85,6 +91,9 @@ func migrate(c *cli.Context) error {
 		return err
 	case m == nil && (!namesOldBroker(c) || slices.ContainsFunc(migrationChanges, c.Bool)):
 		return exit.Errorf(exit.NotFound, "start one with: mirrormq migrate --from amqp://USER@HOST", "this cluster has no migration")
+	case m != nil && m.Step != apitypes.StepDone && isSameOldBroker(c, m) && changedOption(c, m) != "":
+		return exit.Errorf(exit.Refused, "leave the flag out, or end the migration with --cancel and start anew",
+			"the migration runs already, and --%s differs from its start", changedOption(c, m))
 	case slices.ContainsFunc(migrationChanges, c.Bool):
 		err = changeMigration(c, m)
 	case namesOldBroker(c):
@@ -115,6 +124,12 @@ func checkMigrateFlags(c *cli.Context) error {
 	switch {
 	case len(modes) > 1:
 		return exit.Usagef("--%s can't be combined with --%s", modes[0], modes[1])
+	case c.IsSet("to") && cmdline.IsTyped(c, "url"):
+		return exit.Usagef("--to can't be combined with --url: both name this cluster")
+	case c.Bool("dry-run") && c.Bool("detach"):
+		return exit.Usagef("--dry-run can't be combined with --detach")
+	case c.Bool("dry-run") && c.IsSet("to-password-file") && !namesDestination(c):
+		return exit.Usagef("with --dry-run, --to-password-file needs --to")
 	case c.Bool("force") && !c.Bool("finish"):
 		return exit.Usagef("--force needs --finish")
 	case len(readers) > 1:
@@ -127,6 +142,33 @@ func checkMigrateFlags(c *cli.Context) error {
 		return exit.Usagef("--quiet-time must be from 100ms to 10m")
 	}
 	return nil
+}
+
+// changedOption returns a flag that asks for something else than the running migration does, or "". Only a start reads
+// these flags, but a user may type the whole line again.
+func changedOption(c *cli.Context, m *apitypes.Migration) string {
+	differs := func(flag string, running []string) bool {
+		return c.IsSet(flag) && !slices.Equal(sortedSet(c.StringSlice(flag)), sortedSet(running))
+	}
+	// The list of queues is complete only while the bridges run.
+	isNewQueue := func(name string) bool { return m.Live && !hasQueue(m, name) }
+	switch {
+	case differs("vhost", m.Vhosts):
+		return "vhost"
+	case differs("ordered", m.Ordered):
+		return "ordered"
+	case slices.ContainsFunc(c.StringSlice("queue"), isNewQueue):
+		return "queue"
+	case c.IsSet("quiet-time") && m.QuietMillis > 0 && int(c.Duration("quiet-time").Milliseconds()) != m.QuietMillis:
+		return "quiet-time"
+	}
+	return ""
+}
+
+func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
+
+func hasQueue(m *apitypes.Migration, name string) bool {
+	return slices.ContainsFunc(m.Queues, func(q apitypes.MigrationQueue) bool { return q.Name == name })
 }
 
 // fetchMigration returns the status of the cluster's migration, or nil if there is none.

@@ -22,6 +22,9 @@ const (
 	firstMigrationPoll = 50 * time.Millisecond
 	// figuresInterval is the shortest time between two log lines with changed figures.
 	figuresInterval = 10 * time.Second
+	// fullTime is how long a full queue may hold the migration up before the command gives up. It is longer than the
+	// pause after which a bridge tries such a queue again.
+	fullTime = 3 * time.Second
 )
 
 // followMigration shows the migration until it needs the user or has ended. Then it prints the result.
@@ -53,6 +56,7 @@ func followMigration(c *cli.Context) error {
 // gone. It keeps trying while the cluster does not answer, and passes each status or error to show.
 func awaitMigration(c *cli.Context, show func(*apitypes.Migration, error) error) (*apitypes.Migration, error) {
 	backoff := base.Backoff{Min: firstMigrationPoll, Max: watchInterval}
+	unhindered := time.Now()
 	for pause := backoff.Min; ; pause = backoff.After(pause) {
 		m, err := fetchMigration(c)
 		switch {
@@ -61,6 +65,11 @@ func awaitMigration(c *cli.Context, show func(*apitypes.Migration, error) error)
 		case err != nil && slices.Contains([]int{exit.Refused, exit.Usage, exit.Interrupted}, exit.Classify(err).Code):
 			return nil, err
 		}
+		if full := lackOfRoom(m); err != nil || full == nil {
+			unhindered = time.Now()
+		} else if time.Since(unhindered) > fullTime {
+			return nil, full
+		}
 		if err := show(m, err); err != nil {
 			return nil, err
 		}
@@ -68,6 +77,29 @@ func awaitMigration(c *cli.Context, show func(*apitypes.Migration, error) error)
 			return nil, err
 		}
 	}
+}
+
+// lackOfRoom returns an error that names the queues whose destinations are full and have no consumers. Those bridges
+// wait until the user acts.
+func lackOfRoom(m *apitypes.Migration) error {
+	if m == nil {
+		return nil
+	}
+	var problems []string
+	for _, q := range m.Queues {
+		consumers := q.ConsumersHere
+		if m.Back {
+			consumers = q.ConsumersThere
+		}
+		if q.Full && consumers == 0 {
+			problems = append(problems, "queue "+migrationView{m}.queueName(&q)+": "+q.Problem)
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return exit.Errorf(exit.Undelivered, "the cluster goes on as soon as there is room; type the command again to see the state",
+		"the migration waits for %s", strings.Join(problems, "; and for "))
 }
 
 // needsUser reports whether the cluster has nothing more to do by itself. A stored step "ready" does

@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -118,7 +117,7 @@ func dryRun(c *cli.Context) error {
 		report, err = look(c, source)
 		return err
 	}
-	if !c.IsSet("to") && !c.IsSet("api") && !cmdline.IsTyped(c, "url") {
+	if !namesDestination(c) {
 		err = withTrialBroker(c, ask)
 	} else if err = useDestination(c); err == nil {
 		err = ask()
@@ -169,9 +168,7 @@ func startMigration(c *cli.Context, m *apitypes.Migration) error {
 // Then typing the command again must not start a second migration.
 func isFinishedAlready(c *cli.Context, m *apitypes.Migration) bool {
 	isNewVhost := func(vhost string) bool { return !slices.Contains(m.Vhosts, vhost) }
-	isNewQueue := func(name string) bool {
-		return !slices.ContainsFunc(m.Queues, func(q apitypes.MigrationQueue) bool { return q.Name == name })
-	}
+	isNewQueue := func(name string) bool { return !hasQueue(m, name) }
 	asksForMore := slices.ContainsFunc(c.StringSlice("vhost"), isNewVhost) || slices.ContainsFunc(c.StringSlice("queue"), isNewQueue) ||
 		(m.SomeVhosts && !c.IsSet("vhost")) || (m.OldBroker.URI == "" && c.IsSet("from"))
 	ended := m.Step == apitypes.StepFinish || (m.Step == apitypes.StepDone && !m.Back)

@@ -63,8 +63,10 @@ func TestMigrateExplainsWrongFlags(t *testing.T) {
 	for line, want := range map[string]string{
 		"--finish --cancel": "--finish can't be combined with --cancel",
 		"--back --forward":  "--back can't be combined with --forward",
-		"--force":           "--force needs --finish",
-		"--dry-run":         "--dry-run needs --from",
+		"--url amqp://HOST": "--to can't be combined with --url",
+		"--from amqp://u:secret@HOST --dry-run --detach": "--dry-run can't be combined with --detach",
+		"--force":   "--force needs --finish",
+		"--dry-run": "--dry-run needs --from",
 		"--from amqp://u:secret@HOST --from-api none": "either --definitions or --queue",
 		"--from http://u:secret@HOST":                 "--from: want a URL such as amqp://",
 		"--from amqp://u:secret/@HOST":                "%2F",
@@ -126,6 +128,7 @@ func TestMigrateLeadsFromADryRunToTheFinish(t *testing.T) {
 
 	start := append(from, "--to", newAPI, "--yes")
 	wantPrinted(t, clitest.Run(t, "", start...), "ready to finish", "3 moved")
+	clitest.Run(t, "", append(start, "--ordered", "orders", "--finish")...).Want(t, exit.Refused, "--ordered differs from its start")
 	wantPrinted(t, clitest.Run(t, "", "migrate", "--to", newAPI, "--back"), "(back)", "3 returned", "migrate --back --finish")
 	clitest.Run(t, "", "migrate", "--to", newAPI, "--finish").Want(t, exit.Refused, "--back --finish")
 	wantPrinted(t, clitest.Run(t, "", "migrate", "--to", newAPI, "--forward"), "6 moved")
@@ -155,4 +158,21 @@ func TestMigrateStartsAnewForMoreThanWasFinished(t *testing.T) {
 	wantPrinted(t, run(append(api, "--vhost", "/")...), "ready to finish", "1 moved")
 	wantPrinted(t, run("--finish"), "keep the old broker running")
 	run(api...).Want(t, exit.Failure, "blocker") // The finish has locked the vhost.
+}
+
+func TestMigrateStopsAtAFullQueueAndSaysWhy(t *testing.T) {
+	t.Parallel()
+	oldURL, oldAPI := clitest.StartBroker(t)
+	newURL, newAPI := clitest.StartBroker(t)
+	old, here := clitest.Shell{URL: oldURL}, clitest.Shell{URL: newURL}
+	for _, side := range []clitest.Shell{old, here} {
+		side.Run(t, "", "queue", "declare", "orders", "--max-length", "3").Want(t, exit.OK)
+	}
+	old.Run(t, "c\nd\ne\n", "publish", "orders").Want(t, exit.OK)
+	here.Run(t, "a\nb\n", "publish", "orders").Want(t, exit.OK)
+	start := []string{"migrate", "--from", oldURL, "--from-api", oldAPI, "--quiet-time", "200ms", "--to", newAPI, "--yes"}
+	clitest.Run(t, "", start...).Want(t, exit.Undelivered, "orders", "no room in this cluster (max-length 3), so 2 messages must wait")
+	here.Run(t, "", "get", "orders", "--count", "2").WantMessages(t, "a\nb\n")
+	wantPrinted(t, clitest.Run(t, "", start...), "ready to finish", "3 moved")
+	here.Run(t, "", "get", "orders", "--count", "4").WantMessages(t, "c\nd\ne\n")
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -15,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
@@ -32,6 +34,9 @@ everything in place.
 Existing objects that match the backup are kept. If an object differs, or a queue
 already holds messages, the command reports the conflict and changes nothing. If
 the restore fails later, the new queues are deleted, and you can try again.
+
+An empty queue takes back all its messages, even beyond its length limit. If a queue
+holds messages or has a tighter limit here, the restore stops when it is full.
 
 Examples:
    mirrormq restore monday.backup
@@ -76,7 +81,16 @@ func restore(c *cli.Context, path string) error {
 	if restored.Kept > 0 {
 		more += "; " + ui.Thousands(restored.Kept) + " vhosts, queues and other objects were there already"
 	}
-	return ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), more)
+	err = ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), more)
+	if err == nil && slices.ContainsFunc(restored.Dropped, isOverLengthLimit) {
+		return exit.Errorf(exit.Undelivered, "stop the queue's publishers, check its policy, and restore it again",
+			"a queue was full, and dropped messages because of other messages or a new policy")
+	}
+	return err
+}
+
+func isOverLengthLimit(d apitypes.Dropped) bool {
+	return d.Reason == figures.OverLengthLimit.String()
 }
 
 // sendBackup uploads a backup for a broker to restore. size is its length, or 0 if unknown.

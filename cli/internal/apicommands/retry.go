@@ -3,9 +3,7 @@ package apicommands
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -28,10 +26,12 @@ and routing key that it had there. A message stays in QUEUE if there is no such
 queue, or if a consumer currently holds it. With --to, all messages move to one
 queue.
 
+A full target gets no more messages, whatever its overflow mode. They stay in QUEUE,
+and the command exits with 5.
+
 The cluster runs the move, and the command waits for the result. Ctrl-C stops the
 move. If the terminal is closed or a broker is lost, the move goes on. Each message
-arrives exactly once. As long as any broker runs an older release, the move stops
-when the command exits. To finish such a move, run the command again within a day.
+arrives exactly once.
 
 The user needs permission to read from QUEUE and to write to the default exchange.
 Without --to, the user must also be allowed to publish to each message's exchange
@@ -58,9 +58,10 @@ Examples:
 
 // retried counts the outcomes of a retry.
 type retried struct {
-	Moved        int `json:"moved"`
-	WithoutQueue int `json:"without_queue"`
-	Refused      int `json:"refused"`
+	Moved        int                  `json:"moved"`
+	WithoutQueue int                  `json:"without_queue"`
+	Refused      int                  `json:"refused"`
+	Full         []apitypes.FullQueue `json:"full,omitempty"`
 	// Interrupted is set if the counts may be too low.
 	Interrupted bool `json:"interrupted,omitempty"`
 }
@@ -81,16 +82,8 @@ func retry(c *cli.Context) error {
 	case c.Bool("stop"):
 		return stopMoves(c, args[0])
 	}
-	var drops dropWatch
-	if !c.Bool("detach") {
-		drops = watchDrops(c, c.String("to"))
-	}
 	move, err := startMove(c, args[0])
 	switch {
-	case exit.IsNotFound(err) && !c.Bool("detach"): // Either the cluster can't run moves, or an object is missing and the batch request will name it.
-		return retryInBatches(c, args[0], drops)
-	case err != nil && c.Bool("detach"):
-		return needsMoves(err)
 	case err != nil && c.Context.Err() != nil: // The cluster may have received the request.
 		return leaveMove(c, move, err)
 	case err != nil:
@@ -98,9 +91,7 @@ func retry(c *cli.Context) error {
 	case c.Bool("detach"):
 		return ui.Report(c, move, "the move %s has started; see it with: %s", move.Name, retryCommandLine(move, "--list"))
 	}
-	err = awaitMove(c, move)
-	drops.warn("move", move.Refused)
-	return err
+	return awaitMove(c, move)
 }
 
 // checkRetryFlags refuses flags that contradict each other.
@@ -112,34 +103,15 @@ func checkRetryFlags(c *cli.Context) error {
 			}
 		}
 	}
+	for _, flag := range []string{"to", "match"} { // An unset variable of a script must not select everything.
+		if c.IsSet(flag) && c.String(flag) == "" {
+			return exit.Usagef("--%s is empty: give it a value, or leave it out", flag)
+		}
+	}
 	if c.IsSet("name") && (!c.Bool("stop") || c.String("name") == "") {
 		return exit.Usagef("--name needs --stop and the name of a move")
 	}
 	return nil
-}
-
-// retryInBatches moves the messages with one request for each batch. It is the fallback for a cluster
-// that can't run moves itself.
-func retryInBatches(c *cli.Context, queue string, drops dropWatch) error {
-	path := api.QueuePath(c.String("vhost"), queue) + "/messages/"
-	if c.String("to") == "" {
-		path += "retry"
-	} else {
-		path += "move"
-	}
-	var done retried
-	var moved atomic.Int64
-	bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("json"), func(time.Duration, int) string { return ui.Plural(moved.Load(), "message") + " moved" })
-	err := eachPart(c, path, func(part *apitypes.Moved) {
-		done.Moved, done.WithoutQueue, done.Refused = done.Moved+part.Moved, done.WithoutQueue+part.WithoutQueue, done.Refused+part.Refused
-		moved.Store(int64(done.Moved))
-	})
-	bar.Stop()
-	defer drops.warn("move", done.Refused)
-	if err != nil {
-		return done.failure(err, runAgain)
-	}
-	return done.report(c)
 }
 
 const runAgain = "run it again to move the remaining messages; none is duplicated"
@@ -160,7 +132,8 @@ func (r retried) report(c *cli.Context) error {
 	if err := ui.Report(c, r, "%s", r); err != nil || r.Refused == 0 {
 		return err
 	}
-	return exit.Silently(exit.Undelivered)
+	const hint = "consume from the full queue or raise its limit, and run the command again; unacked and delayed messages count too"
+	return exit.Errorf(exit.Undelivered, hint, "%s not moved", numbered(r.Refused, "message was", "messages were"))
 }
 
 // String describes how many messages were moved, and why others were not.
@@ -170,9 +143,10 @@ func (r retried) String() string {
 		parts = append(parts, numbered(r.WithoutQueue, "has no queue to go to and stays", "have no queue to go to and stay"))
 	}
 	if r.Refused > 0 {
-		parts = append(parts, numbered(r.Refused,
-			"was refused by a full queue, and stays unless that queue dead-lettered it",
-			"were refused by a full queue, and stay unless that queue dead-lettered them"))
+		parts = append(parts, numbered(r.Refused, "was refused and stays", "were refused and stay"))
+	}
+	for _, full := range r.Full {
+		parts = append(parts, fmt.Sprintf("queue %q has no room (%s)", full.Queue, full.Limit))
 	}
 	if r.Interrupted {
 		parts = append(parts, "the move was interrupted on the way, so it may have moved more")
@@ -185,22 +159,6 @@ func numbered(n int, one, many string) string {
 		return "1 " + one
 	}
 	return fmt.Sprintf("%d %s", n, many)
-}
-
-// eachPart asks the broker to move the messages, one batch at a time.
-func eachPart(c *cli.Context, path string, done func(*apitypes.Moved)) error {
-	request := apitypes.MoveRequest{To: c.String("to"), Match: c.String("match")}
-	for begun := time.Now(); ; {
-		var part apitypes.Moved
-		if err := askPatiently(c, begun, http.MethodPost, path, &request, &part); err != nil {
-			return err
-		}
-		done(&part)
-		if part.Next == nil {
-			return nil
-		}
-		request.After, request.Until = *part.Next, part.Until
-	}
 }
 
 // askPatiently sends a request. If a queue has no leader or no broker responds, it repeats the

@@ -36,20 +36,12 @@ func movePath(m *apitypes.Move) string {
 }
 
 func outcomeOf(m *apitypes.Move) retried {
-	return retried{m.Moved, m.WithoutQueue, m.Refused, m.Interrupted}
+	return retried{m.Moved, m.WithoutQueue, m.Refused, m.Full, m.Interrupted}
 }
 
 // retryCommandLine returns the command that applies a flag to the moves of m's queue.
 func retryCommandLine(m *apitypes.Move, flag string) string {
 	return ui.CommandLine("retry", m.Vhost, []string{m.Queue}, flag)
-}
-
-// needsMoves adds a hint to the error that an older broker causes.
-func needsMoves(err error) error {
-	if !exit.IsNotFound(err) {
-		return err
-	}
-	return exit.Errorf(exit.NotFound, "check the names; --detach, --list and --stop also need brokers that all run this release", "%w", err)
 }
 
 // startMove starts a move, and returns the move even after an error. The command chooses the move's
@@ -142,7 +134,7 @@ func stopMove(ctx context.Context, a *api.Client, m *apitypes.Move) error {
 // fetchMoves returns the moves of a queue, or of the whole vhost if queue is "".
 func fetchMoves(ctx context.Context, c *cli.Context, a *api.Client, queue string) (moves []apitypes.Move, err error) {
 	err = a.Get(ctx, "moves/"+url.PathEscape(c.String("vhost"))+"?queue="+url.QueryEscape(queue), &moves)
-	return moves, needsMoves(err)
+	return moves, err
 }
 
 func listMoves(c *cli.Context, queue string) error {

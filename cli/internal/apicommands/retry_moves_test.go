@@ -16,14 +16,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-func TestRetryFallsBackToBatches(t *testing.T) {
+func TestRetryRefusesFlagsThatItWouldIgnore(t *testing.T) {
 	t.Parallel()
-	older := clitest.FakeAPI(t, map[string]string{"/api/queues/%2F/dead/messages/retry": `{"moved":2,"refused":1,"next":null}`})
-	clitest.Run(t, "", "retry", "dead", "--api", older).Want(t, exit.Undelivered, "2 messages were moved; 1 was refused")
-	clitest.Run(t, "", "retry", "dead", "--detach", "--api", older).Want(t, exit.NotFound, "this release")
-	clitest.Run(t, "", "retry", "--list", "--api", older).Want(t, exit.NotFound, "this release")
-	clitest.Run(t, "", "retry", "dead", "--list", "--stop", "--api", older).Want(t, exit.Usage, "--list can't be combined with --stop")
-	clitest.Run(t, "", "retry", "dead", "--name", "x", "--api", older).Want(t, exit.Usage, "--name needs --stop")
+	unused := clitest.FakeAPI(t, nil)
+	for want, flags := range map[string][]string{
+		"--list can't be combined with --stop": {"--list", "--stop"},
+		"--name needs --stop":                  {"--name", "x"},
+		"--to is empty":                        {"--to", ""},
+		"--match is empty":                     {"--match", ""},
+	} {
+		clitest.Run(t, "", append([]string{"retry", "dead", "--api", unused}, flags...)...).Want(t, exit.Usage, want)
+	}
 }
 
 func TestOnlyCtrlCAndStopEndAMove(t *testing.T) {

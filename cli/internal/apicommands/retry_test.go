@@ -60,3 +60,15 @@ func TestAMissingPermissionGetsTheHintToGrantIt(t *testing.T) {
 	}
 	clitest.Run(t, "", "retry", "dead", "--api", apiURL).Want(t, exit.Refused, "mirrormq user permit guest")
 }
+
+func TestRetryStopsAtAFullQueueAndSaysWhy(t *testing.T) {
+	t.Parallel()
+	_, api := clitest.StartBroker(t)
+	run := func(line string) clitest.Result { return clitest.Shell{URL: api}.Run(t, "", strings.Fields(line)...) }
+	run("queue declare short --max-length 10").Want(t, exit.OK)
+	run("publish --declare dead m --count 300").Want(t, exit.OK)
+	run("retry dead --to short").Want(t, exit.Undelivered,
+		`10 messages were moved; 290 were refused and stay; queue "short" has no room (max-length 10)`, "raise its limit")
+	run("queue declare roomy").Want(t, exit.OK)
+	run("retry dead --to roomy").Want(t, exit.OK, "290 messages were moved")
+}

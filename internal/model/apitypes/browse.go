@@ -80,6 +80,8 @@ type Moved struct {
 	Looked       int     `json:"looked_at"`
 	Next         *string `json:"next"`  // value of "after" for the next request; null at the end
 	Until        string  `json:"until"` // the last selected id; pass it with the next request
+	// Full lists the targets that have refused messages so far. Pass it with the next request.
+	Full []FullQueue `json:"full,omitempty"`
 }
 
 // DelayedRequest selects delayed messages to cancel, or to release before their time. It selects the messages with

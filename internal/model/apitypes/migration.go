@@ -67,11 +67,12 @@ type Migration struct {
 	OldBroker OldBroker `json:"old_broker"`
 	Vhosts    []string  `json:"vhosts"`
 	// SomeVhosts is set if Vhosts is a selection, so that the old broker may have other vhosts.
-	SomeVhosts bool      `json:"some_vhosts,omitempty"`
-	Ordered    []string  `json:"ordered,omitempty"`
-	Owner      string    `json:"owner"` // the administrator whose rights the migration has
-	Node       string    `json:"node"`  // the broker that runs the migration; "" if none
-	Started    time.Time `json:"started"`
+	SomeVhosts  bool      `json:"some_vhosts,omitempty"`
+	Ordered     []string  `json:"ordered,omitempty"`
+	QuietMillis int       `json:"quiet_ms"`
+	Owner       string    `json:"owner"` // the administrator whose rights the migration has
+	Node        string    `json:"node"`  // the broker that runs the migration; "" if none
+	Started     time.Time `json:"started"`
 
 	Step      string    `json:"step"`
 	StepSince time.Time `json:"step_since"`
@@ -121,6 +122,8 @@ type MigrationQueue struct {
 	Missing bool `json:"missing,omitempty"`
 	// Problem says why the queue's messages can't pass.
 	Problem string `json:"problem,omitempty"`
+	// Full is set if that problem is a length limit on the side to which the messages go.
+	Full bool `json:"full,omitempty"`
 }
 
 // MigrationCounts holds the counts of a bridged queue that the cluster stores.

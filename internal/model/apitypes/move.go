@@ -22,6 +22,8 @@ type MoveProgress struct {
 	Moved        int `json:"moved"`
 	WithoutQueue int `json:"without_queue"` // not moved: no target queue
 	Refused      int `json:"refused"`       // not moved: the target queue is full
+	// Full lists the targets that have refused messages.
+	Full []FullQueue `json:"full,omitempty"`
 	// Interrupted is set if the move had to repeat a batch. The result of the first attempt may have
 	// been lost, so the counts may be too low.
 	Interrupted bool `json:"interrupted,omitempty"`
@@ -31,6 +33,12 @@ type MoveProgress struct {
 	Error     string `json:"error,omitempty"`      // why the move failed
 	// ErrorStatus is the HTTP status that stands for Error: 400, 401, 404 or 409.
 	ErrorStatus int `json:"error_status,omitempty"`
+}
+
+// FullQueue is a target of a move that has no room for its next message.
+type FullQueue struct {
+	Queue string `json:"queue"`
+	Limit string `json:"limit"` // such as "max-length 100"
 }
 
 // The states of a move. A move in one of the last three has ended.
@@ -46,8 +54,8 @@ const (
 func (p *MoveProgress) HasEnded() bool { return !p.Ended.IsZero() }
 
 // MoveRequest is the body of a request that starts a move, or that moves one batch. Ids are strings. To and Match
-// are as in Move, and IDs selects messages by id. After and Until continue from the previous batch: they are the
-// fields Next and Until of its result, Moved.
+// are as in Move, and IDs selects messages by id. After, Until and Full continue from the previous batch: they are
+// the fields Next, Until and Full of its result, Moved.
 type MoveRequest struct {
 	Queue string   `json:"queue,omitempty"` // the source; only in a request that starts a move
 	To    string   `json:"to,omitempty"`
@@ -55,4 +63,6 @@ type MoveRequest struct {
 	Match string   `json:"match,omitempty"`
 	After string   `json:"after,omitempty"`
 	Until string   `json:"until,omitempty"`
+	// Full lists the targets that get no more messages, so that no message overtakes a refused one.
+	Full []FullQueue `json:"full,omitempty"`
 }

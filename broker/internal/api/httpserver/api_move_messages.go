@@ -12,7 +12,7 @@ import (
 
 // parseMove checks the ids of a request. args holds the vhost and the source queue.
 func parseMove(m *apitypes.MoveRequest, user *login.Identity, args []string) (move backlog.Move, err error) {
-	move = backlog.Move{By: user, Vhost: args[0], From: args[1], To: m.To, Selection: backlog.Selection{Match: m.Match}}
+	move = backlog.Move{By: user, Vhost: args[0], From: args[1], To: m.To, Full: m.Full, Selection: backlog.Selection{Match: m.Match}}
 	if move.After, err = messageID(m.After); err != nil {
 		return move, fmt.Errorf("after: want the id of a message")
 	}
@@ -51,7 +51,7 @@ func (s *backlogHandlers) moveMessages(needsTarget bool) handler {
 			s.logChange(r, "messages moved over http", "queue", args[1], "vhost", args[0], "to", move.To, "messages", done.Moved)
 		}
 		writeJSON(w, apitypes.Moved{
-			Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Looked: done.Looked,
+			Moved: done.Moved, WithoutQueue: done.WithoutQueue, Refused: done.Refused, Full: done.Full, Looked: done.Looked,
 			Next: idText("", done.Next), Until: strconv.FormatUint(uint64(done.Until), 10),
 		})
 	}

@@ -31,6 +31,7 @@ type letter struct {
 	properties    []byte
 	body          []byte
 	delay         queue.Delay
+	rule          queue.LimitRule
 }
 
 // letterTo addresses a message to the given target queue. If that queue is nil, the target is the
@@ -91,6 +92,12 @@ func (s *Store) refusedAt(vhost string, headers amqp.Table) time.Time {
 	return at.Add(time.Second) // The header has whole seconds, and a message must not be early.
 }
 
+// diesAgain reports whether a full queue dead-letters the messages that it refuses.
+func diesAgain(q *topology.Queue) bool {
+	_, _, _, deadLetters := queueargs.DeadLetterExchange(q)
+	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
+}
+
 // lastDeath returns the newest entry of x-death, or nil if there is none.
 func lastDeath(headers amqp.Table) amqp.Table {
 	events, _ := headers["x-death"].([]any)
@@ -125,6 +132,7 @@ func (l *letter) append(ops []byte, from *topology.Queue) []byte {
 	producer := fmt.Appendf(nil, "%x/%x/%x", uint64(from.ID), from.PlaceBeforeEpochs().Group, uint64(l.id)/sequences)
 	ops = queue.AppendChecked(ops, max(crc32.ChecksumIEEE(l.body), 1)) // 0 would mean "no checksum".
 	ops = queue.AppendProducerSequence(ops, from.Vhost, publisher, producer, uint64(l.id)%sequences+1)
+	ops = queue.AppendLimitRule(ops, l.rule)
 	ops = queueargs.AppendPublish(queue.AppendDelay(ops, l.delay), []entry.QueueID{l.to.ID}, l.exchange, l.key, l.properties, len(l.body))
 	return append(ops, l.body...)
 }

@@ -24,6 +24,8 @@ const (
 	maxBatch = 1024
 	// maxFollows is how often a batch follows target queues that have changed their groups.
 	maxFollows = 8
+	// maxFull bounds the full targets that a move lists. Further ones are offered each message, and refuse it.
+	maxFull = 16
 )
 
 var (
@@ -41,6 +43,8 @@ type Move struct {
 	// To is the target queue. If it is "", each message goes back to the queue that its newest x-death
 	// entry lists, with the exchange and routing key from that entry.
 	To string
+	// Full lists the targets that have refused messages of earlier parts. They get no more.
+	Full []apitypes.FullQueue
 }
 
 // Moved is the result of moving messages.
@@ -48,10 +52,10 @@ type Moved struct {
 	Part
 	Until entry.MessageID // the effective Move.Until
 	Moved int
-	// WithoutQueue counts messages that have no target queue. They stay in the source queue. The field
-	// Refused counts messages whose target queue was full. They also stay in the source queue, unless
-	// the target queue dead-lettered them.
+	// WithoutQueue counts messages that have no target queue. Refused counts those whose target queue
+	// was full. Both stay in the source queue.
 	WithoutQueue, Refused int
+	Full                  []apitypes.FullQueue // Move.Full, and the targets that this part has found full
 }
 
 // Move moves the next part of the selected messages.
@@ -63,6 +67,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	if err != nil {
 		return done, err
 	}
+	done.Full = move.Full
 	unlock, err := s.moving.take(ctx, j.from.ID)
 	if err != nil {
 		return done, err
@@ -78,7 +83,7 @@ func (s *Store) Move(ctx context.Context, move Move) (done Moved, err error) {
 	}
 	select {
 	case r := <-ended:
-		done.Moved, done.WithoutQueue, done.Refused = r.moved, r.homeless, r.refused
+		done.Moved, done.WithoutQueue, done.Refused, done.Full = r.moved, r.homeless, r.refused+r.skipped, r.full
 		if r.next > 0 {
 			done.Next = r.next
 		}
@@ -107,6 +112,7 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 		return nil, err
 	}
 	j := &moveJob{Store: s, user: move.By, arrivals: make(map[*topology.Queue][]arrival)}
+	j.full = slices.Clip(move.Full)
 	s.Metadata.View(func(state *topology.State) {
 		j.from, j.to = state.Queue(move.Vhost, move.From), state.Queue(move.Vhost, move.To)
 	})

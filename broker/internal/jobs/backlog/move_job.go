@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/republish"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -32,7 +33,6 @@ type moveJob struct {
 	from, to *topology.Queue // the target is nil if each message goes back to the queue that dead-lettered it
 	claimed  []entry.Range
 	term     uint64                        // the term in which the messages were claimed
-	died     int                           // the number of messages that a full target queue dead-lettered
 	arrivals map[*topology.Queue][]arrival // by target queue
 	result
 }
@@ -40,6 +40,8 @@ type moveJob struct {
 // result is the outcome of a moveJob.
 type result struct {
 	moved, homeless, refused int
+	skipped                  int // the number of messages that were not sent, because their target was full before
+	full                     []apitypes.FullQueue
 	next                     entry.MessageID // the last message handled, if the size limit ended the job early; otherwise 0
 	err                      error
 }
@@ -61,7 +63,7 @@ func (j *moveJob) run() result {
 		j.group.Operator.Unclaim(j.from.ID, stay, j.term)
 	}
 	if len(removable) > 0 {
-		j.moved = int(entry.Count(removable)) - j.died
+		j.moved = int(entry.Count(removable))
 		settled := make(chan error, 1)
 		j.Gateways.Get(j.from.Group).Submit(&gateway.Submission{
 			Ops: queue.AppendSettle(raftgroup.TakeOps(), j.from.ID, removable), NoTimeout: true, Done: func(outcome raftgroup.Outcome) { settled <- outcome.Err },
@@ -116,7 +118,7 @@ func (j *moveJob) sendRest() error {
 	if j.to != nil {
 		j.to = cmp.Or(j.Metadata.QueueByID(j.to.ID), j.to)
 	}
-	j.homeless, j.next = 0, 0 // addLetters finds them again.
+	j.homeless, j.skipped, j.next = 0, 0, 0 // addLetters finds them again.
 	return j.send(without(j.claimed, idRanges(arrived)))
 }
 
@@ -134,16 +136,37 @@ func (j *moveJob) arrived(to *topology.Queue, arrivals []arrival) (removable []e
 		case a.result.Code == queue.OK:
 			removable = append(removable, a.id)
 			j.trace(a, to)
-		case a.isDeadLetter(to):
-			j.refused++
-			j.died++
-			removable = append(removable, a.id)
-			j.trace(a, to)
 		default:
 			j.refused++
+			j.noteFull(to)
 		}
 	}
 	return removable, nil
+}
+
+// noteFull lists a target that has refused a message.
+func (j *moveJob) noteFull(to *topology.Queue) {
+	if !j.isFull(to) && len(j.full) < maxFull {
+		now := j.Metadata.Contents.Current(to) // A policy may have limited the queue since it was looked up.
+		j.full = append(j.full, apitypes.FullQueue{Queue: to.Name, Limit: queueargs.DescribeLimits(queueargs.Settings(now))})
+	}
+}
+
+func (j *moveJob) isFull(to *topology.Queue) bool {
+	return slices.ContainsFunc(j.full, func(full apitypes.FullQueue) bool { return full.Queue == to.Name })
+}
+
+// limitRule returns the rule that keeps a target within its limits. Below the rule's format level, it returns an
+// error for a target that could discard messages. That error is temporary, so the move waits for the upgrade.
+func (j *moveJob) limitRule(to *topology.Queue) (queue.LimitRule, error) {
+	if j.Metadata.FormatLevel() >= topology.LimitRuleLevel {
+		return queue.RefuseIfFull, nil
+	}
+	if s := queueargs.Settings(to); s.MayDiscardNew() {
+		return 0, fmt.Errorf("queue '%s' has %s, and could discard messages until all brokers are upgraded to format level %d",
+			to.Name, queueargs.DescribeLimits(s), topology.LimitRuleLevel)
+	}
+	return queue.OverflowAsSet, nil
 }
 
 func (j *moveJob) trace(a arrival, to *topology.Queue) {
@@ -167,17 +190,6 @@ func (j *moveJob) exists(q *topology.Queue) (bool, error) {
 		return false, nil
 	}
 	return err == nil, err
-}
-
-// isDeadLetter reports whether the target has refused the message, but has kept a copy for its dead-letter exchange.
-// The group's result must say so, because a policy may have changed the queue's overflow since it was looked up.
-func (a arrival) isDeadLetter(to *topology.Queue) bool { return a.result.N > 0 && diesAgain(to) }
-
-// diesAgain reports whether a full queue dead-letters the messages that it refuses, which creates
-// another copy of them.
-func diesAgain(q *topology.Queue) bool {
-	_, _, _, deadLetters := queueargs.DeadLetterExchange(q)
-	return deadLetters && queueargs.Settings(q).Overflow == queue.RejectPublishDLX
 }
 
 // addLetters reads claimed messages and adds them to p.
@@ -211,6 +223,13 @@ func (j *moveJob) addLetters(p *republish.Publisher, ids []entry.Range) error {
 			return err
 		}
 		to := l.to
+		if j.isFull(to) {
+			j.skipped++
+			continue
+		}
+		if l.rule, err = j.limitRule(to); err != nil {
+			return err
+		}
 		traced := j.Tap.Of(j.from.Vhost).Match(&traces.Message{
 			Exchange: content.Exchange, RoutingKey: content.RoutingKey, Properties: content.Properties, Body: content.Body,
 		})

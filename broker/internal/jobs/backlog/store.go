@@ -9,7 +9,7 @@
 //	Browse   queuegroup.Operator.Browse lists the messages; their contents are read from the log
 //	Move     1. claim some ready messages, so that no consumer gets them    queuegroup.Operator.Claim
 //	         2. enqueue them in their target queues, each with a producer name and a sequence
-//	            number that are derived from its source queue and its id
+//	            number that are derived from its source queue and its id; a full target refuses them
 //	         3. settle the messages that arrived, and release the claim on the others
 //
 // If the leader is lost between steps 2 and 3, a message is in its source queue and may also be in

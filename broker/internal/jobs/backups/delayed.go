@@ -12,7 +12,7 @@ import (
 )
 
 // appendState appends the ops that give the next message its state in a queue of the given group.
-func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.GroupID, properties []byte) ([]byte, error) {
+func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, rule queue.LimitRule, group entry.GroupID, properties []byte) ([]byte, error) {
 	retry := queue.RetryState{Acquired: c.Acquired}
 	if c.Retry {
 		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
@@ -21,6 +21,7 @@ func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, group entry.Group
 		ops = queue.AppendRetryState(ops, retry)
 	}
 	ops = queue.AppendRestored(ops, &queue.Backlogged{Deliveries: c.Deliveries, Redelivered: c.Redelivered, Dropped: c.Dropped})
+	ops = queue.AppendLimitRule(ops, rule)
 	if c.Due == 0 || c.Retry {
 		return ops, nil
 	}

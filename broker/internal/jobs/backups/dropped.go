@@ -15,8 +15,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// TTLs and limits apply during a restore, to restored messages and to those that a queue had
-// before. A restore doesn't predict their effect. It compares the queues' counts of removed messages.
+// A restore pushes no message over a length limit: see room.go. But messages expire meanwhile, and a client's publish
+// or a new policy may make a queue drop some. To report those, a restore compares the queues' counts of removed messages.
 
 // dropReasons are the reasons for which a queue removes messages on its own.
 var dropReasons = []figures.Removal{figures.Expired, figures.OverLengthLimit, figures.OverDeliveryLimit}

@@ -30,18 +30,13 @@ type enqueuer struct {
 	context     context.Context
 	clocks      map[entry.GroupID]int64 // see clockOf
 	relocations uint64                  // value of Metadata.Relocations when the targets were last updated
-
-	rooms    map[entry.QueueID]*room // plan.tighter, by the id in the backup
-	overfull bool                    // a room is exceeded, so the remaining messages are only counted
+	overfull    bool                    // a queue has refused a message, so the remaining messages are only counted
 }
 
 // enqueue fills the streams, creates the bindings, and enqueues all messages of a backup.
 func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 	e := &enqueuer{restoration: j, context: ctx}
-	e.clocks, e.rooms = make(map[entry.GroupID]int64), make(map[entry.QueueID]*room)
-	for _, one := range j.plan.tighter {
-		e.rooms[one.of.ID] = one
-	}
+	e.clocks = make(map[entry.GroupID]int64)
 	if err := e.fillStreams(r); err != nil {
 		return err
 	}
@@ -66,16 +61,11 @@ func (j *restoration) enqueue(ctx context.Context, r *backupfile.Reader) error {
 			return err
 		}
 	}
-	if e.overfull {
-		for _, one := range j.plan.tighter {
-			if one.exceeded() {
-				j.plan.conflict("%s", one)
-			}
-		}
-		return Conflict{errors.New(j.plan.listConflicts())}
-	}
 	if err := e.updateTargets(); err != nil {
 		return err
+	}
+	if e.overfull {
+		return e.lackOfRoom()
 	}
 	return e.checkDeleted()
 }
@@ -101,15 +91,6 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 	if int64(len(content.Body)) > e.MaxMessageSize {
 		return fmt.Errorf("a message of %d bytes exceeds --max-message-size %d (the broker lowers that limit when it has too little memory: see serve --check)", len(content.Body), e.MaxMessageSize)
 	}
-	for _, c := range m.Copies {
-		if r := e.rooms[c.Queue]; r != nil {
-			r.used = [2]uint64{r.used[0] + 1, r.used[1] + uint64(len(content.Body))}
-			e.overfull = e.overfull || r.exceeded()
-		}
-	}
-	if e.overfull {
-		return nil
-	}
 	priority := queueargs.AppendPriority(nil, content.Properties)
 	for i := range m.Copies {
 		first := m.Copies[i]
@@ -119,11 +100,17 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		}
 		queues, takers := []*topology.Queue{to.Queue}, []*target{to}
 		to.count(m)
+		if e.overfull {
+			continue
+		}
+		rule := e.ruleFor(first.Queue)
 		for k := i + 1; k < len(m.Copies); k++ {
 			other := m.Copies[k]
 			also, wanted := e.targets[other.Queue]
+			// The result of a shared op wouldn't say which queue has refused it.
+			mayShare := rule != queue.RefuseIfFull && e.ruleFor(other.Queue) == rule
 			other.Queue = first.Queue
-			if wanted && also.Group == to.Group && other == first {
+			if wanted && mayShare && also.Group == to.Group && other == first {
 				queues = append(queues, also.Queue)
 				takers = append(takers, also)
 				also.count(m)
@@ -132,14 +119,14 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 		}
 		e.done.Messages += uint64(len(queues))
 		e.done.Bytes += uint64(len(queues) * len(m.Content))
-		state, err := e.appendState(nil, &first, to.Group, content.Properties)
+		state, err := e.appendState(nil, &first, rule, to.Group, content.Properties)
 		if err != nil {
 			return err
 		}
 		appendOp := func(ops []byte, to []entry.QueueID) []byte {
 			return appendMessage(append(ops, state...), &first, to, priority, m.Content)
 		}
-		if err := e.publishWith(queues, appendOp, countsStored(takers)); err != nil {
+		if err := e.publishWith(queues, appendOp, e.countsStored(takers)); err != nil {
 			return err
 		}
 	}
@@ -147,19 +134,20 @@ func (e *enqueuer) add(m *backupfile.Message) error {
 }
 
 // countsStored returns the callback for the result of a message's op.
-func countsStored(takers []*target) func(queue.OpResult) {
+func (e *enqueuer) countsStored(takers []*target) func(queue.OpResult) {
 	return func(result queue.OpResult) {
-		if result.Code != queue.OK {
-			return
-		}
 		for _, to := range takers {
-			to.stored++
+			if result.Code == queue.OK {
+				to.stored++
+			} else if result.Code == queue.Full {
+				to.isFull, e.overfull = true, true
+			}
 		}
 	}
 }
 
-// publish adds an op for queues of one group, and submits the group's batch if that is full. The op's
-// result says nothing: no queue refuses a restored message, and checkDeleted finds missing queues.
+// publish adds an op for queues of one group, and submits the group's batch if that is full. It
+// ignores the op's result, because checkDeleted finds missing queues.
 func (e *enqueuer) publish(to []*topology.Queue, appendOp func([]byte, []entry.QueueID) []byte) error {
 	return e.publishWith(to, appendOp, nil)
 }

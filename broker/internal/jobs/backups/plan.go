@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/objects"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
@@ -36,7 +37,9 @@ type plan struct {
 	// plan.existing maps the queues of the backup to their counterparts in the cluster.
 	existing map[*topology.Queue]*topology.Queue
 	kept     int
-	tighter  []*room
+	// These maps have the queues' ids in the backup as keys.
+	held  map[entry.QueueID]uint64 // the number of messages in each existing queue that is not a stream
+	rooms map[entry.QueueID]*room
 	// conflicts describes the objects that exist but differ from the backup.
 	conflicts []string
 	// hasMessages says that a conflict is a queue with messages, which the option Append permits.
@@ -229,8 +232,8 @@ func compareNames(a, b *topology.Queue) int {
 	return strings.Compare(a.Vhost+"\x00"+a.Name, b.Vhost+"\x00"+b.Name)
 }
 
-// findMessages records a conflict for each existing queue that is not empty. For streams, see findUsedStreams.
-func (s *Store) findMessages(ctx context.Context, p *plan) error {
+// findMessages counts the messages of the existing queues. Unless mayAppend is set, a queue with messages is a conflict.
+func (s *Store) findMessages(ctx context.Context, p *plan, mayAppend bool) error {
 	var mu sync.Mutex
 	there := base.Sorted(maps.Values(p.existing), compareNames)
 	found := make(map[*topology.Queue]uint64)
@@ -246,8 +249,14 @@ func (s *Store) findMessages(ctx context.Context, p *plan) error {
 		found[q] = n
 		return nil
 	})
+	p.held = make(map[entry.QueueID]uint64)
+	for of, q := range p.existing {
+		if !q.IsStream() {
+			p.held[of.ID] = found[q]
+		}
+	}
 	for _, q := range there {
-		if n := found[q]; n > 0 && !q.IsStream() {
+		if n := found[q]; n > 0 && !q.IsStream() && !mayAppend {
 			p.conflict("queue %q in vhost %q has %s", q.Name, q.Vhost, base.Plural(n, "message"))
 			p.hasMessages = true
 		}

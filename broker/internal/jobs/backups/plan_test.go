@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -152,8 +153,8 @@ func TestPlanRestoresRules(t *testing.T) {
 }
 
 func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
-	state := func(revised bool) *topology.State {
-		ops, err := topology.AppendPutPolicy(nil, &policies.Policy{
+	state := func(revised bool, level uint64) *topology.State {
+		ops, err := topology.AppendPutPolicy(topology.AppendRaiseFormatLevel(nil, level), &policies.Policy{
 			Vhost: "/", Name: "p", Pattern: ".", ApplyTo: "all", Revised: revised,
 			Definition: map[string]any{"max-length": int64(3), "queue-leader-locator": "balanced"},
 		})
@@ -165,12 +166,19 @@ func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
 		}
 		return withUsers(t, ops)
 	}
-	r := &backupfile.Reader{Head: backupfile.Head{Messages: 10}, Topology: state(false)}
-	for revised, want := range map[bool]int{false: 0, true: 1} {
-		now := state(revised)
-		p := compare(r.Topology, now, "guest")
-		if err := p.findTighter(r, r.Topology, now); err != nil || len(p.conflicts) != want {
-			t.Errorf("revised = %v: the conflicts are %q (error %v), want %d", revised, p.conflicts, err, want)
+	r := &backupfile.Reader{Head: backupfile.Head{Messages: 10}, Topology: state(false, topology.FormatLevel)}
+	for _, c := range []struct {
+		revised bool
+		level   uint64
+		refusal string
+	}{
+		{false, topology.FormatLevel, "<nil>"},
+		{true, topology.FormatLevel, "no room for 7"},
+		{true, topology.LimitRuleLevel - 1, "below format level"},
+	} {
+		now := state(c.revised, c.level)
+		if err := compare(r.Topology, now, "guest").findRooms(r, r.Topology, now); !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("%+v: got the error %v", c, err)
 		}
 	}
 }

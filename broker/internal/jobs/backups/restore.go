@@ -58,17 +58,21 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		if coversUsers(r, o.Selected) {
 			p.planGuest(wanted, now)
 		}
-		err = cmp.Or(p.findTighter(r, wanted, now), s.compareMQTTState(p, r, o.Selected, wanted, now))
+		err = s.compareMQTTState(p, r, o.Selected, wanted, now)
 	})
 	if err != nil {
 		return done, err
 	}
-	if !o.Append && len(p.conflicts) == 0 {
-		if err := s.findMessages(ctx, p); err != nil {
+	if len(p.conflicts) == 0 {
+		if err := s.findMessages(ctx, p, o.Append); err != nil {
 			return done, err
 		}
 	}
 	if err := cmp.Or(s.findUsedStreams(ctx, p), p.err()); err != nil {
+		return done, err
+	}
+	s.Metadata.View(func(now *topology.State) { err = p.findRooms(r, wanted, now) })
+	if err != nil {
 		return done, err
 	}
 	job := &restoration{Store: s, plan: p, by: o.By, targets: make(targets), done: apitypes.Restored{Kept: p.kept}}
@@ -236,7 +240,12 @@ func (j *restoration) undo(ctx context.Context) string {
 	case ctx.Err() != nil || left.Load() > 0:
 		return fmt.Sprintf("; some of the %d queues that the restore created still exist and hold only part of their messages, and maybe messages of clients: check and delete those queues", len(j.made))
 	case j.done.Messages > 0 && len(j.plan.existing) > 0:
-		return "; the queues that the restore created were deleted, and existing queues may have received some messages"
+		var added uint64
+		for _, q := range j.plan.existing {
+			added += stored[q.ID]
+		}
+		return fmt.Sprintf("; the queues that the restore created were deleted, and existing queues may have received some messages (%d for certain), "+
+			"which another restore adds again", added)
 	}
 	return "; the queues that the restore created were deleted"
 }

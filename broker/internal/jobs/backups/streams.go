@@ -22,29 +22,29 @@ func (s *Store) findUsedStreams(ctx context.Context, p *plan) error {
 		if !q.IsStream() {
 			continue
 		}
-		next, err := s.nextOffset(ctx, q)
+		info, err := s.describeStream(ctx, q)
 		if err != nil {
 			return err
 		}
-		if next > 0 {
-			p.conflict("stream %q in vhost %q has had %s, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, base.Plural(next, "message"))
+		if info.Next > 0 {
+			p.conflict("stream %q in vhost %q has had %s, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, base.Plural(info.Next, "message"))
 		}
 	}
 	return nil
 }
 
-func (s *Store) nextOffset(ctx context.Context, q *topology.Queue) (uint64, error) {
+func (s *Store) describeStream(ctx context.Context, q *topology.Queue) (info queue.StreamInfo, err error) {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
 	group := s.Gateways.Get(q.Group)
 	if group == nil {
-		return 0, fmt.Errorf("no gateway to group %d", q.Group)
+		return info, fmt.Errorf("no gateway to group %d", q.Group)
 	}
-	info, err := group.Stream(ctx, q.ID, "")
+	info, err = group.Stream(ctx, q.ID, "")
 	if err != nil {
-		return 0, fmt.Errorf("stream %q in vhost %q: %w", q.Name, q.Vhost, err)
+		return info, fmt.Errorf("stream %q in vhost %q: %w", q.Name, q.Vhost, err)
 	}
-	return info.Next, nil
+	return info, nil
 }
 
 func disturbed(q *topology.Queue) error {
@@ -92,16 +92,19 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 	if err := e.flush(); err != nil || refused != nil {
 		return cmp.Or(err, refused)
 	}
-	for _, to := range e.targets { // A leader of release 0.4.0 doesn't repeat a refusal.
+	for id, to := range e.targets { // A leader of release 0.4.0 doesn't repeat a refusal.
 		if to.next == 0 {
 			continue
 		}
-		next, err := e.nextOffset(e.context, to.Queue)
+		info, err := e.describeStream(e.context, to.Queue)
 		if err != nil {
 			return err
 		}
-		if next != to.next {
+		if info.Next != to.next {
 			return disturbed(to.Queue)
+		}
+		if err := e.checkRetention(id, info.Next-info.First); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -15,8 +15,9 @@ type targets map[entry.QueueID]*target
 
 type target struct {
 	*topology.Queue                 // the record that names the group for the next messages
-	messages, bytes uint64          // submitted so far
+	messages, bytes uint64          // read from the backup so far
 	stored          uint64          // messages that are known to be stored; for a stream, the offset after them
+	isFull          bool            // the queue has refused a message
 	next            uint64          // a stream's offset after the submitted parts
 	removed         figures.Removed // the queue's counts at the last call of countRemoved
 }

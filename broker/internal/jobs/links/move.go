@@ -95,6 +95,7 @@ func moveBatch(ctx context.Context, a *link.Attempt, m *moveRecord) error {
 		a.Passed(part.Moved)
 		return swapRecord(ctx, a, m, func(m *moveRecord) {
 			m.Moved, m.WithoutQueue, m.Refused, m.Waiting = m.Moved+part.Moved, m.WithoutQueue+part.WithoutQueue, m.Refused+part.Refused, ""
+			m.Full = part.Full
 			if part.Next != nil {
 				m.Next.After = *part.Next
 			} else {
@@ -129,7 +130,9 @@ func askForBatch(ctx context.Context, a *link.Attempt, m *moveRecord) (apitypes.
 	if err := a.CheckOwner(ctx); err != nil {
 		return apitypes.Moved{}, http.StatusUnauthorized, err
 	}
-	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, m.Next)
+	request := m.Next
+	request.Full = m.Full
+	return a.Config.MoveBatch(ctx, a.Owner, a.ID.Vhost, request)
 }
 
 // swapRecord stores the outcome of the batch that started from the record "before". A user may stop

@@ -127,7 +127,7 @@ func (b *bridges) figures() (queues []apitypes.MigrationQueue, complete bool) {
 		queues = append(queues, apitypes.MigrationQueue{
 			Vhost: b.vhost, Name: s.Queue, MigrationCounts: apitypes.MigrationCounts(s.Counts), Checked: s.Checked,
 			There: uint64(s.Old.Ready), Here: uint64(s.Here.Ready), InFlight: uint64(s.InFlight),
-			ConsumersThere: s.Old.Consumers, ConsumersHere: s.Here.Consumers, Missing: s.Missing, Problem: s.Problem,
+			ConsumersThere: s.Old.Consumers, ConsumersHere: s.Here.Consumers, Missing: s.Missing, Problem: s.Problem, Full: s.Full,
 		})
 	}
 	return queues, problem == ""

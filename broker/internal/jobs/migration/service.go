@@ -1,6 +1,7 @@
 package migration
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -142,7 +143,7 @@ func (m *Service) Status(ctx context.Context) (apitypes.Migration, error) {
 	}
 	status := apitypes.Migration{
 		OldBroker: r.OldBroker, Vhosts: r.Vhosts, SomeVhosts: len(r.Source.Vhosts) > 0, Ordered: r.Source.Ordered,
-		Owner: r.stored.Owner, Node: node, Started: r.Started,
+		QuietMillis: cmp.Or(r.Source.QuietMillis, defaultQuietMillis), Owner: r.stored.Owner, Node: node, Started: r.Started,
 		Step: r.Step, StepSince: r.StepSince, Back: r.Back, DrainRequested: r.DrainRequested, Warnings: r.Remarks,
 		Made: r.Made, LeftOut: r.LeftOut, MoreLeftOut: r.MoreLeftOut, ClientCount: unknownClients,
 	}

@@ -1,7 +1,10 @@
 package queueargs
 
 import (
+	"cmp"
+	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -52,6 +55,24 @@ func ExpiresByPolicy(q *topology.Queue, unused time.Duration) bool {
 	}
 	limit, _ := amqp.Integer(applied.Definition["expires"])
 	return limit > 0 && lifetime(limit) <= unused
+}
+
+// DescribeLimits names the settings that may leave a queue without room for a message, as a policy spells them.
+func DescribeLimits(s queue.Settings) string {
+	var limits []string
+	if s.LimitsLength {
+		limits = append(limits, fmt.Sprint("max-length ", s.MaxLength))
+	}
+	if s.LimitsBytes {
+		limits = append(limits, fmt.Sprint("max-length-bytes ", s.MaxBytes))
+	}
+	if s.Stream.LimitsBytes() {
+		limits = append(limits, fmt.Sprint("max-length-bytes ", s.Stream.MaxBytes))
+	}
+	if s.ExpiresAtOnce() {
+		limits = append(limits, "message-ttl 0")
+	}
+	return cmp.Or(strings.Join(limits, " and "), "a limit that has just changed")
 }
 
 // TighterLimits returns the length and the size in bytes above which a queue drops its oldest messages

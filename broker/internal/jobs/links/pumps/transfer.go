@@ -27,6 +27,9 @@ const (
 	maxBatch  = 256
 )
 
+// Refusal begins the status of a pump whose destination nacks its messages.
+const Refusal = "the destination refuses messages: its queue is full or unavailable"
+
 // transfer is the state of one run of a pump.
 type transfer struct {
 	rules  transferRules
@@ -247,7 +250,7 @@ func (t *transfer) backOff(reason string, now time.Time) time.Duration {
 	if !slices.ContainsFunc(t.refused, (*message).wasPublished) {
 		return 0
 	}
-	full := "the destination refuses messages: its queue is full or unavailable" +
+	full := Refusal +
 		t.advice("the link passes nothing until that queue takes messages: consume from it, or raise its limit")
 	t.showWaiting(cmp.Or(reason, full) + t.refused[0].risk())
 	return t.window.backOff(now)

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	codec "github.com/mirrormq/mirrormq/internal/wire/amqp"
+	machine "github.com/mirrormq/mirrormq/queue"
 )
 
 // At the old broker, headers hold what a publisher can't set there. They are removed if the message returns.
@@ -46,7 +47,7 @@ func deliveries(d *amqp091.Delivery) int64 {
 }
 
 // addressHere addresses a message of the old broker to a queue of this cluster.
-func addressHere(d *amqp091.Delivery, out *pumps.Outgoing, queue string) {
+func addressHere(d *amqp091.Delivery, out *pumps.Outgoing, queue string, rule machine.LimitRule) {
 	exchange, count := d.Exchange, deliveries(d)
 	if strings.HasPrefix(exchange, entrancePrefix) {
 		for _, header := range []string{spareExchangeHeader, exchangeHeader} {
@@ -62,7 +63,7 @@ func addressHere(d *amqp091.Delivery, out *pumps.Outgoing, queue string) {
 		delete(out.Headers, countHeader)
 	}
 	out.Exchange, out.Key = "", queue
-	out.SetHeader(entry.BridgeHeader, amqp091.Table{"exchange": exchange, "key": d.RoutingKey, "deliveries": count})
+	out.SetHeader(entry.BridgeHeader, amqp091.Table{"exchange": exchange, "key": d.RoutingKey, "deliveries": count, "limit-rule": int32(rule)})
 }
 
 // addressOld addresses a message of this cluster to a queue of the old broker.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	machine "github.com/mirrormq/mirrormq/queue"
 )
 
 // Counts holds what the bridge of a queue has done.
@@ -34,6 +35,8 @@ type Status struct {
 	InFlight int
 	// Problem says why messages can't pass, or is "".
 	Problem string
+	// Full says that the problem is a lack of room at the destination.
+	Full bool
 }
 
 // queue is the bridge of one queue.
@@ -58,6 +61,7 @@ type queue struct {
 		sync.Mutex
 		status Status // without the counts of the running worker, except for Twice
 		worker *worker
+		limits machine.Settings // of the queue in this cluster, at the last sweep
 		// Invariant: covered <= reserved, and the topology holds a Twice of at least covered.
 		reserved, covered         uint64
 		countProblem, pumpProblem string
@@ -142,6 +146,9 @@ func (q *queue) statusLocked() Status {
 		s.add(w.direction, passed)
 		s.InFlight = int(w.taken - passed)
 		s.Problem = cmp.Or(w.old.Blocked(), reason, s.Problem) // The workers share the connection w.old.
+		if w.isFull(reason) && !s.Checked.IsZero() {           // A queue that can't be counted may be unavailable instead.
+			s.Full, s.Problem = true, describeFull(&s, w.direction, q.mu.limits)
+		}
 	}
 	return s
 }

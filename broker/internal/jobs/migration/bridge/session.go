@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 )
 
 const (
@@ -159,6 +160,8 @@ func (s *session) start(connected context.Context, q *queue, to direction, exclu
 		part: s.config.Attempt.Part(s.config.Vhost, q.name), stop: stop, done: make(chan struct{}),
 		hasEnded: func() bool { return s.twinHasEnded(q) },
 	}
+	w.rule = s.config.limitRule(w.onDemand)
+	w.inSingleFile = q.ordered && to == toHere && !w.onDemand && isLimited(queueargs.Settings(q.record))
 	s.workers[w] = struct{}{}
 	q.locked(func() { q.mu.worker = w })
 	s.goroutines.Go(func() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -21,6 +22,8 @@ func (s *session) visit(connected context.Context, q *queue) {
 		}
 		return
 	}
+	limits := queueargs.Settings(q.record)
+	q.locked(func() { q.mu.limits = limits })
 	now := situation{mode: q.mode, ordered: q.ordered, workers: len(s.workers)}
 	now.single = q.record.Arguments["x-single-active-consumer"] == true
 	now.expiring = q.record.Argument("x-expires") != nil || q.record.Argument("x-message-ttl") != nil
@@ -38,8 +41,10 @@ func (s *session) visit(connected context.Context, q *queue) {
 	case countUnknown: // No direction is wanted, so a running worker halts.
 	}
 	blocked := ""
-	if s.publisher != nil {
-		blocked = s.publisher.Blocked()
+	if wanted == toHere {
+		blocked = s.config.awaitsUpgrade(limits)
+	} else if s.publisher != nil {
+		blocked = s.publisher.Blocked() // A worker could not even open its channel.
 	}
 	switch {
 	case w != nil:
@@ -49,7 +54,7 @@ func (s *session) visit(connected context.Context, q *queue) {
 	case q.haltedAt > 0 && q.haltedAt == s.deliveryLimit(q):
 	case wanted == nowhere:
 		q.locked(func() { q.mu.pumpProblem = "" })
-	case wanted == toOld && blocked != "": // A worker could not even open its channel.
+	case blocked != "":
 		q.locked(func() { q.mu.pumpProblem = blocked })
 	case q.pumping.due():
 		q.haltedAt = 0

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
+	machine "github.com/mirrormq/mirrormq/queue"
 )
 
 const (
@@ -23,22 +24,24 @@ const (
 	consumerTag = pumps.MigrationPrefix + "bridge"
 )
 
-var errStuck = errors.New("the destination refuses messages: its queue is full or unavailable")
+var errStuck = errors.New(pumps.Refusal)
 
 // worker passes one queue's messages in one direction, until the sweep stops it or it fails.
 type worker struct {
-	queue     *queue
-	old       *pumps.End // the shared connection on which the worker consumes or publishes
-	direction direction
-	onDemand  bool // whether the worker waits for demand in this cluster
-	exclusive bool
-	polls     bool // see links.Pump.Polls
-	part      *link.Attempt
-	hasEnded  func() bool // see session.twinHasEnded
-	stop      context.CancelFunc
-	done      chan struct{}
-	err       error // set before done is closed
-	failed    bool  // likewise; says that the pump has ended with an error
+	queue        *queue
+	old          *pumps.End // the shared connection on which the worker consumes or publishes
+	direction    direction
+	onDemand     bool              // whether the worker waits for demand in this cluster
+	rule         machine.LimitRule // for the messages to this cluster
+	inSingleFile bool              // only one message may be in flight, because a later one could overtake a refused one
+	exclusive    bool
+	polls        bool // see links.Pump.Polls
+	part         *link.Attempt
+	hasEnded     func() bool // see session.twinHasEnded
+	stop         context.CancelFunc
+	done         chan struct{}
+	err          error // set before done is closed
+	failed       bool  // likewise; says that the pump has ended with an error
 
 	// runs counts the starts and the ends of the pump, so it is odd while the worker may have a consumer.
 	runs atomic.Uint64
@@ -57,6 +60,8 @@ type worker struct {
 	highest int64           // the highest delivery count of all messages
 	// spent is the highest delivery count that a failure has left a message with at the source.
 	spent int64
+	// awaitsRoom is set while the old broker's queue is too full for the next message.
+	awaitsRoom bool
 }
 
 // halt tells the worker to cancel its consumer, to pass the messages that it holds, and to end.
@@ -93,11 +98,18 @@ func (w *worker) run(ctx, working context.Context, s *session) (err error) {
 		// After an error, Bridges.CleanUp removes the exchange.
 		defer func() { _ = removeEntrances(s.old.end, w.queue.name) }()
 	}
-	if !w.onDemand {
-		return w.pump(ctx, pump, working.Done())
+	if w.inSingleFile {
+		pump.Prefetch = 1
 	}
 	for err == nil && working.Err() == nil {
-		err = w.pumpOnDemand(ctx, working, pump)
+		switch {
+		case w.direction == toOld:
+			err = w.pumpIntoRoom(ctx, working, s, pump)
+		case w.onDemand:
+			err = w.pumpOnDemand(ctx, working, pump)
+		default:
+			err = w.pump(ctx, pump, working.Done())
+		}
 	}
 	return err
 }
@@ -110,7 +122,7 @@ func (w *worker) newPump(ctx context.Context, c *Config, from, to *pumps.End) *p
 		Rewrite: func(d *amqp091.Delivery, out *pumps.Outgoing) bool {
 			w.take(d)
 			if w.direction == toHere {
-				addressHere(d, out, q.name)
+				addressHere(d, out, q.name, w.rule)
 			} else {
 				addressOld(d, out, q.name)
 			}
