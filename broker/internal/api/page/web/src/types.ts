@@ -263,15 +263,6 @@ export interface Browsed {
   next: string | null;
 }
 
-export interface Moved {
-  moved: number;
-  without_queue: number;
-  refused: number;
-  looked_at: number;
-  next: string | null;
-  until: string;
-}
-
 export interface Move {
   vhost: string;
   name: string;
@@ -285,6 +276,7 @@ export interface Move {
   moved: number;
   without_queue: number;
   refused: number;
+  full?: { queue: string; limit: string }[];
   interrupted?: boolean;
   waiting?: string;
   stopped_by?: string;

@@ -208,17 +208,18 @@ test("a move goes on without its tab, and another user can stop it", options, as
   assert.deepEqual([await count("slow"), await count("slow.to")], [0, 2]);
 });
 
-test("with an older broker, the page moves messages in batches", options, async () => {
-  for (const name of ["older", "older.to"]) await declare(name);
-  await publish("older", "one", "two");
-  const page = await start("#/queues/%2F/older");
-  await page.route("**/api/moves/**", (route) => route.fulfill({ status: 404, json: { reason: "Not Found" } }));
+test("the dialog says which full queue has stopped a move", options, async () => {
+  await declare("crowd");
+  await api("PUT", "queues/%2F/crowd.to", { durable: true, arguments: { "x-max-length": 1 } });
+  await publish("crowd", "one", "two", "three");
+  const page = await start("#/queues/%2F/crowd");
   await page.getByRole("button", { name: "Retry or move…" }).click();
   await page.getByLabel("Target").selectOption("queue");
-  await page.getByLabel("Queue", { exact: true }).fill("older.to");
+  await page.getByLabel("Queue", { exact: true }).fill("crowd.to");
   await page.getByRole("button", { name: "Move", exact: true }).click();
-  await page.getByText("2 messages moved to older.to. That was all.").waitFor();
-  assert.deepEqual(await api("GET", "moves?queue=older"), []);
+  const result = "2 messages did not fit and stayed. The queue crowd.to has no room (max-length 1). Consume";
+  await page.getByRole("dialog").getByText(`1 message moved to crowd.to. ${result}`).waitFor();
+  assert.deepEqual([await count("crowd"), await count("crowd.to")], [2, 1]);
 });
 
 /** shovel puts a shovel between two queues of the broker under test. */

@@ -1,12 +1,10 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import { at, call, Failure } from "../api";
+import { call, Failure } from "../api";
 import { Button } from "../controls";
 import { Choice, Dialog, Failed, Field, useAction } from "../form";
 import { count, plural } from "../format";
-import type { Move, Moved, Queue } from "../types";
+import type { Move, Queue } from "../types";
 import { leftBehind, movePath } from "./moves";
-
-type Progress = Pick<Move, "moved" | "without_queue" | "refused" | "interrupted" | "state">;
 
 interface Wanted {
   to: string;
@@ -22,7 +20,7 @@ const newName = (): string =>
 
 /** useMove starts a move and follows it for as long as the component is mounted. */
 function useMove(queue: Queue) {
-  const [progress, setProgress] = useState<Progress>();
+  const [progress, setProgress] = useState<Move>();
   const [waiting, wait] = useState("");
   const [detached, detach] = useState(false); // the cluster runs the move, so the page may leave
   const control = useRef({ stop: false, gone: false }).current;
@@ -42,7 +40,7 @@ function useMove(queue: Queue) {
         return answer;
       } catch (e) {
         const mayPass = e instanceof Failure && (e.status === 0 || e.status === 503);
-        if (!mayPass || tries === 30 || control.gone || (control.stop && method === "POST")) throw e;
+        if (!mayPass || tries === 30 || control.gone) throw e;
         wait(e.message);
         await pause(1000);
       }
@@ -63,30 +61,12 @@ function useMove(queue: Queue) {
     if (move.error) throw new Error(move.error);
   };
 
-  /** inBatches moves the messages with one request for each batch, for a cluster that runs no moves. */
-  const inBatches = async (wanted: Wanted) => {
-    const path = `${at`queues/${queue.vhost}/${queue.name}/messages`}/${wanted.to === "" ? "retry" : "move"}`;
-    const sum = { moved: 0, without_queue: 0, refused: 0 };
-    let position: { after: string | null; until?: string } = { after: "0" };
-    while (position.after !== null && !control.stop && !control.gone) {
-      const part: Moved = await patiently<Moved>("POST", path, { ...wanted, ...position });
-      sum.moved += part.moved;
-      sum.without_queue += part.without_queue;
-      sum.refused += part.refused;
-      position = { after: part.next, until: part.until };
-      setProgress({ ...sum, state: part.next === null ? "finished" : control.stop ? "stopped" : "running" });
-    }
-  };
-
   const start = async (wanted: Wanted) => {
     control.stop = false;
     detach(false);
     setProgress(undefined);
     const path = movePath({ vhost: queue.vhost, name: newName() });
-    const move = await patiently<Move>("PUT", path, { ...wanted, queue: queue.name }).catch((e) => {
-      if (!(e instanceof Failure && e.status === 404)) throw e; // If a queue is missing, the first batch says so.
-    });
-    await (move ? follow(move) : inBatches(wanted));
+    await follow(await patiently<Move>("PUT", path, { ...wanted, queue: queue.name }));
   };
   const stop = () => {
     control.stop = true;
@@ -152,7 +132,8 @@ export function MoveDialog({
         />
         {where === "queue" && <Field label="Queue" value={to} set={setTo} required />}
         <p class="muted">
-          No message is lost or duplicated, even after a failure. Messages without a target queue stay here.
+          No message is lost or duplicated, even after a failure. Messages stay here if their target queue is missing or
+          full.
         </p>
         {done && (
           <p role="status">
@@ -160,12 +141,12 @@ export function MoveDialog({
               {which === "selected" && finished && done.moved < ids.length
                 ? `${count(done.moved)} of ${plural(ids.length, "message")}`
                 : plural(done.moved, "message")}{" "}
-              moved{where === "queue" && ` to ${to}`}.
+              moved{done.to && ` to ${done.to}`}.
             </b>
             {leftBehind(done)}
-            {finished && " That was all."}
-            {(done.state === "stopped" || (!finished && !busy && !detached)) &&
-              " Stopped: the remaining messages were not moved."}
+            {finished && done.refused > 0 && " Consume from the full queue or raise its limit, and move them again."}
+            {finished && done.refused + done.without_queue === 0 && " That was all."}
+            {done.state === "stopped" && " Stopped: the remaining messages were not moved."}
             {detached && done.state === "running" && " The move goes on if you close this dialog or the tab."}
           </p>
         )}

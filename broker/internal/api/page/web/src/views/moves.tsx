@@ -11,9 +11,10 @@ import { Badge, Section, type Tone } from "../ui";
 export const movePath = (m: { vhost: string; name: string }): string => at`moves/${m.vhost}/${m.name}`;
 
 /** leftBehind describes the messages that a move did not move or count. Each sentence starts with a blank. */
-export const leftBehind = (m: Pick<Move, "without_queue" | "refused" | "interrupted">): string =>
+export const leftBehind = (m: Move): string =>
   (m.without_queue > 0 ? ` ${plural(m.without_queue, "message")} had no queue to go to and stayed.` : "") +
-  (m.refused > 0 ? ` ${plural(m.refused, "message")} did not fit into a full queue.` : "") +
+  (m.refused > 0 ? ` ${plural(m.refused, "message")} did not fit and stayed.` : "") +
+  (m.full ?? []).map((full) => ` The queue ${full.queue} has no room (${full.limit}).`).join("") +
   (m.interrupted ? " The move was interrupted on the way, so it may have moved more." : "");
 
 /** Request is a button that sends one request, and reports the outcome in a notification. */
@@ -81,7 +82,7 @@ const columns: Column<Move>[] = [
     title: "State",
     cell: (m) => (
       <span class="stack">
-        <Badge tone={m.waiting ? "warn" : tones[m.state]}>{m.waiting ? "waiting" : m.state}</Badge>
+        <Badge tone={m.waiting || m.refused > 0 ? "warn" : tones[m.state]}>{m.waiting ? "waiting" : m.state}</Badge>
         <span>
           {plural(m.moved, "message")} moved.{leftBehind(m)}
           {m.stopped_by && ` Stopped by ${m.stopped_by}.`}
