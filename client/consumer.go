@@ -68,8 +68,8 @@ type ConsumerConfig struct {
 	// passed to the handler, or to the caller's loop over the deliveries.
 	UntilEmpty bool
 	// NoAck makes the broker remove messages as it sends them. This is fast, but any failure loses
-	// messages. Settling a delivery then does nothing. When the consumer's context ends, the messages that
-	// it has received are still passed on, for up to Drain.
+	// messages, and so does leaving a loop over Deliveries. Settling a delivery then does nothing. When the
+	// consumer's context ends, the messages that it has received are still passed on, for up to Drain.
 	NoAck bool
 	// Identities asks the broker for Delivery.Identity. A standalone broker then delivers a message only after
 	// its fsync.

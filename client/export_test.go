@@ -13,10 +13,12 @@ func (d *Delivery) AwaitRevoked(ctx context.Context) {
 	}
 }
 
-// HideDelays makes the current connection look like one to a broker without delays, such as 0.2.0.
+// HideDelays makes the current connection look like one to a broker without delays, such as 0.2.0. Such a broker
+// takes no reasons for rejections either.
 func (c *Client) HideDelays() {
 	capabilities, _ := c.consuming.now().conn.Properties["capabilities"].(Headers)
 	delete(capabilities, delaysCapability)
+	delete(capabilities, reasonsCapability)
 }
 
 // WaitingCalls returns how many calls the producer remembers.

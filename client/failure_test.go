@@ -71,6 +71,21 @@ func TestAnUndecodableMessageGoesWhereItsQueueSays(t *testing.T) {
 	testsupport.ExpectText(t, "the header x-error", fmt.Sprint(next(t, c, "dead").Headers[client.ErrorHeader]), "decode a int: invalid character")
 }
 
+// A broker such as RabbitMQ can't tell of a dead-letter exchange, so only the client's own declaration counts.
+func TestAnUndecodableMessageStaysUnlessItsWayIsKnown(t *testing.T) {
+	parallel(t)
+	c := setup(t)
+	c.HideDelays()
+	deadLettered(t, c)
+	for _, queue := range []string{"q", "work"} {
+		publish(t, c, queue, "no number")
+		testsupport.Must(t, c.Consume(deadline(t), queue, client.ConsumerConfig{UntilEmpty: true}, numbers(nil)))
+	}
+	if got := fmt.Sprintf("%s %s", next(t, c, "q").Body, next(t, c, "dead").Body); got != "no number no number" {
+		t.Errorf("q and the dead letters hold %q, want one message each", got)
+	}
+}
+
 func TestOnlyTheUsersChoiceDropsAMessage(t *testing.T) {
 	t.Parallel()
 	pauses := []time.Duration{time.Millisecond}
@@ -113,11 +128,11 @@ func TestOnlyTheUsersChoiceDropsAMessage(t *testing.T) {
 // The dead letter is the original: it keeps its route and its user, and needs no permission to publish.
 func TestADeadLetterSaysWhyItDied(t *testing.T) {
 	t.Parallel()
-	c := dial(t, mirrormqtest.Start(t).URL(), logged(t))
+	c, reader := withUser(t, `{"configure": "", "write": "", "read": "^work$"}`)
 	deadLettered(t, c)
 	p := producer(t, c, client.ProducerConfig{})
 	config := client.ConsumerConfig{OnFailure: client.ThenDeadLetter, Retry: client.Retry{Attempts: 2, Min: time.Millisecond}}
-	consume(t, c, "work", config, func(_ context.Context, d *client.Delivery) error {
+	consume(t, reader, "work", config, func(_ context.Context, d *client.Delivery) error {
 		switch string(d.Body) {
 		case "panics":
 			panic("no good")

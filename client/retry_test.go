@@ -131,6 +131,29 @@ func TestARejectedMessageSkipsItsPausesAndStartsAgainWhenSentBack(t *testing.T) 
 	}
 }
 
+// The message dies as a copy that has used up its attempts, and comes back through the same exchange.
+func TestADeadRetryGetsAllItsAttemptsAgain(t *testing.T) {
+	onBothKinds(t, func(t *testing.T, connect func() *client.Client) {
+		c := connect()
+		deadLettered(t, c)
+		publish(t, c, "work", "x")
+		attempts := make(chan int, 10)
+		retrying(t, c, "work", func(_ context.Context, d *client.Delivery) error {
+			attempts <- d.Attempt
+			return errors.New("no")
+		}, time.Millisecond)
+		dead := next(t, c, "dead")
+		dead.Exchange, dead.RoutingKey = "mirrormq.retry.work", "work"
+		if err := producer(t, c, client.ProducerConfig{}).Publish(deadline(t), dead.Message); err != nil {
+			t.Fatal(err)
+		}
+		next(t, c, "dead")
+		if got := fmt.Sprint(len(attempts), <-attempts, <-attempts, <-attempts); got != "4 1 2 1" {
+			t.Errorf("the number of attempts and the first three are %s, want 4 1 2 1", got)
+		}
+	})
+}
+
 func TestDeduplicationDropsNoRetry(t *testing.T) {
 	t.Parallel()
 	for _, delays := range []bool{true, false} {
@@ -209,10 +232,16 @@ func TestAFullQueueDoesNotMakeRetriesEndless(t *testing.T) {
 // limited connects as a user with the given permissions, to a broker whose queue "q" holds a message.
 func limited(t *testing.T, permissions string) *client.Client {
 	t.Helper()
-	server := mirrormqtest.Start(t, mirrormqtest.HTTP())
-	admin := dial(t, server.URL(), quick())
+	admin, user := withUser(t, permissions)
 	declare(t, admin, client.Queue{Name: "q"})
 	publish(t, admin, "q", "x")
+	return user
+}
+
+// withUser starts a broker, and connects as its administrator and as a user with the given permissions.
+func withUser(t *testing.T, permissions string) (admin, user *client.Client) {
+	t.Helper()
+	server := mirrormqtest.Start(t, mirrormqtest.HTTP())
 	for _, put := range [][2]string{{"users/app", `{"password": "secret", "tags": ""}`}, {"permissions/%2F/app", permissions}} {
 		request, err := http.NewRequestWithContext(deadline(t), http.MethodPut, strings.TrimSuffix(server.HTTPURL(), "/")+"/api/"+put[0], strings.NewReader(put[1]))
 		if err != nil {
@@ -230,7 +259,7 @@ func limited(t *testing.T, permissions string) *client.Client {
 			t.Fatalf("PUT %s: %s, want success", put[0], response.Status)
 		}
 	}
-	return dial(t, strings.Replace(server.URL(), "guest:guest", "app:secret", 1), logged(t))
+	return dial(t, server.URL(), quick()), dial(t, strings.Replace(server.URL(), "guest:guest", "app:secret", 1), logged(t))
 }
 
 func TestARefusalNamesThePermissionsForRetries(t *testing.T) {
