@@ -50,7 +50,7 @@ help:
 ##@ Start here
 
 run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…15674, data in data)
-	./$(BINARY) cluster --data $(DATA) $(ARGS)
+	./$(BINARY) cluster $(if $(filter --data --data=%,$(ARGS)),,--data $(DATA)) $(ARGS)
 
 build: ## build the static binary ./mirrormq
 	CGO_ENABLED=0 $(GO) build $(BUILD_FLAGS) $(LDFLAGS) -o $(BINARY) .
@@ -129,7 +129,7 @@ measure: $(if $(NAME),build) ## run the measurement NAME; without NAME, list the
 	@.ci/suite measure '$(NAME)' $(ARGS)
 
 bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appends to bench/history.jsonl
-	.ci/with-peer ./$(BINARY) bench compare --against rabbitmq,jetstream,null --scenario typical,one-broker,cluster,latency --driver lean \
+	.ci/with-peer bench/override ./$(BINARY) bench compare --against rabbitmq,jetstream,null --scenario typical,one-broker,cluster,latency --driver lean \
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
@@ -152,7 +152,7 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 		n=$$((n + 1)); cp "$$path" "$$copies/old$$n" || exit; echo "old$$n is $$path"; \
 		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
 	done; \
-	"$$copies/new" bench compare --against "$$against" --no-worse --driver lean \
+	bench/override "$$copies/new" bench compare --against "$$against" --no-worse --driver lean \
 	--scenario typical,one-broker,cluster,steady,light,typical-100,round-trips,idle $(ARGS)
 
 ##@ Releases

@@ -148,6 +148,7 @@ func (r *run) stepsTable() string {
 
 func (r *run) peersTable() string {
 	table := "    mirrormq bench compare " + commonFlags + "\n\n" +
+		"A row's flags replace those of the same name in this command.\n\n" +
 		"| load and flags | measure | MirrorMQ | RabbitMQ | JetStream |\n| --- | --- | --- | --- | --- |\n"
 	for _, m := range measurements {
 		if _, measured := r.results[m.name]; !measured {

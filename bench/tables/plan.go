@@ -3,6 +3,8 @@ package main
 import (
 	"path/filepath"
 	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
 // measurement is one command, and the rows that its results fill.
@@ -77,6 +79,6 @@ func (m measurement) command(build string, short bool) []string {
 	if short {
 		rounds = "1"
 	}
-	words := strings.Fields("./mirrormq bench compare " + commonFlags + " " + m.ownFlags())
+	words := launch.Override(strings.Fields("./mirrormq bench compare " + commonFlags + " " + m.ownFlags())...)
 	return append(words, "--rounds", rounds, "--commit", build, "--history", m.file("."))
 }

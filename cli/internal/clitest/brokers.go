@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -109,7 +110,7 @@ var AddressField = regexp.MustCompile(`\b(amqp|http)=(\S+)`)
 func ServeAt(t *testing.T, data string, more ...string) *Served {
 	t.Helper()
 	args := append([]string{"serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0"}, more...)
-	s := &Served{Process: Start(t, args...)}
+	s := &Served{Process: Start(t, launch.Override(args...)...)}
 	text := s.Stderr.WaitFor(t, "broker is ready")
 	for _, m := range AddressField.FindAllStringSubmatch(text, -1) {
 		if m[1] == "amqp" {

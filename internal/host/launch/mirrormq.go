@@ -46,7 +46,7 @@ func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	if c.Stream {
 		args = append(args, "--stream", c.StreamAddress())
 	}
-	return exec.Command(path, append(args, c.Args...)...), nil
+	return exec.Command(path, Override(append(args, c.Args...)...)...), nil
 }
 
 // ready asks /readyz, which answers 200 once clients are served.

@@ -74,7 +74,7 @@ func (b *Broker) serve(args ...string) []string {
 func (b *Broker) Launch() error { return b.launch(false) }
 
 func (b *Broker) launch(mayExit bool) error {
-	words := slices.Concat(b.host().Enter, []string{b.binary}, b.args)
+	words := slices.Concat(b.host().Enter, []string{b.binary}, launch.Override(b.args...))
 	command := exec.Command(words[0], words[1:]...)
 	command.SysProcAttr = attributes()
 	b.mu.Lock()

@@ -13,6 +13,7 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
@@ -130,7 +131,7 @@ func refusedBy(old string) func(context.Context, *Cluster, *Broker) error {
 func expectRefusal(ctx context.Context, binary string, b *Broker, advice string) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	command := exec.CommandContext(ctx, binary, b.args...)
+	command := exec.CommandContext(ctx, binary, launch.Override(b.args...)...)
 	out, err := command.CombinedOutput()
 	if command.ProcessState.ExitCode() != 1 || !bytes.Contains(out, []byte(advice)) {
 		return fmt.Errorf("the broker exited with %v, want exit code 1 and the advice %q:\n%s", err, advice, out)
