@@ -10,11 +10,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
-// Command returns the load generator's command line, for `mirrormq bench` and for bench/cmd. The
-// argument is the default of the flag --binary, which names the mirrormq program to start.
+// Command returns the load generator's command line, for `mirrormq bench`. The argument is the default of the
+// flag --binary, which names the mirrormq program to start.
 func Command(binary string) *cli.Command {
 	return &cli.Command{
 		Name:  "bench",
@@ -23,7 +24,7 @@ func Command(binary string) *cli.Command {
 			"the running one at --url. It verifies that each message arrives once, in order, intact.\n\n" +
 			"Examples:\n" +
 			"   mirrormq bench run  # 2 publishers, 2 consumers, 1 KiB, quorum queue\n" +
-			"   mirrormq bench run --url amqp://guest:guest@127.0.0.1:5672/ --pid $(pidof mirrormq)\n" +
+			"   mirrormq bench run --url amqp://guest:guest@127.0.0.1:5672/ --pid $(pidof -s mirrormq)\n" +
 			"   mirrormq bench latency --duration 10s\n" +
 			"   mirrormq bench backlog --messages 1000000\n" +
 			"   mirrormq bench compare --against rabbitmq,jetstream",
@@ -63,7 +64,10 @@ func withTarget(c *cli.Context, do func(target Target, dataDir string) error) er
 		if err := target.check(); err != nil {
 			return fmt.Errorf("bench: running broker (--url, --pid): %w", err)
 		}
-		return do(target, c.String("data"))
+		if err := do(target, c.String("data")); err != nil || c.String("data") == "" {
+			return err
+		}
+		return showDataSize(c)
 	}
 	peer, err := PeerOf(c.String("broker"), c.String("binary"))
 	if err != nil {
@@ -72,6 +76,16 @@ func withTarget(c *cli.Context, do func(target Target, dataDir string) error) er
 	return WithCluster(c.Context, peer.Program, launch.Config{Dir: c.String("dir")}, max(c.Int("brokers"), 1), func(cluster *launch.Cluster) error {
 		return do(peer.target(cluster), cluster.Brokers[0].Config.DataDir())
 	})
+}
+
+// showDataSize prints the size of --data after a run. It uses standard error, so that --json stays one document.
+func showDataSize(c *cli.Context) error {
+	size, err := directorySize(c.String("data"))
+	if err != nil {
+		return fmt.Errorf("bench: --data: %w", err)
+	}
+	_, err = fmt.Fprintf(c.App.ErrWriter, "the data directory holds %s\n", procstat.MiB(size))
+	return err
 }
 
 // reporter is implemented by every scenario's report.

@@ -155,18 +155,18 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		} else if n > 0 && s.Connections > 0 {
 			s.Connections = n
 		}
-		if given := changes(c); given != "" {
+		if given := changes(c, &s.Scenario); given != "" {
 			s.What += " (changed: " + given + ")"
 		}
 	}
-	return scenarios, nil
+	return scenarios, checkUse(c, scenarios)
 }
 
 // changes lists the flags that the user set to modify a scenario, with their values.
-func changes(c *cli.Context) string {
+func changes(c *cli.Context, s *Scenario) string {
 	var given []string
-	for _, flag := range append(scenarioFlags(nil), &cli.IntFlag{Name: "brokers"}, connectionsFlag()) {
-		if name := flag.Names()[0]; c.IsSet(name) {
+	for _, name := range scenarioFlagNames() {
+		if c.IsSet(name) && s.uses(name) {
 			given = append(given, fmt.Sprintf("%s %v", name, c.Value(name)))
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/apicommands"
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
-	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -35,7 +34,7 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 		}
 		ctx, cancel := context.WithTimeout(ctx, suggestTimeout)
 		defer cancel()
-		urls, _ := brokers.Settle(ctx).Find(ctx, brokerurl.HTTP)
+		urls, _ := brokers.Find(ctx, brokerurl.HTTP)
 		for _, at := range urls {
 			a, err := api.New(at)
 			if err != nil {
@@ -53,21 +52,12 @@ func namesOf(ctx context.Context) func(s *suggester, things, prefix string) []su
 
 // brokersAndVhost returns the brokers to query, or nil, and the command's vhost.
 func (s *suggester) brokersAndVhost() (*brokerurl.List, string) {
-	brokers, err := brokerurl.Choose(brokerurl.HTTP, s.given["url"], s.given["api"])
+	choice, err := brokerurl.Choose(s.given["url"], s.given["api"])
 	if err != nil {
 		return nil, ""
 	}
-	if cmdline.FlagOf(s.at, "api") != nil {
-		return brokers, cmp.Or(s.given["vhost"], brokers.Vhost(), "/")
-	}
-	own, err := brokerurl.Choose(brokerurl.AMQP, s.given["url"], "")
-	if err != nil {
-		return nil, ""
-	}
-	if own.Source == brokerurl.URLVariable && brokers.Source != brokerurl.APIVariable { // The command will use this login.
-		brokers = own
-	}
-	return brokers, cmp.Or(s.given["vhost"], own.Vhost(), "/")
+	vhost, _ := brokerurl.VhostOfURL(s.given["url"]) // The command will report the error.
+	return choice.HTTP, cmp.Or(s.given["vhost"], vhost, "/")
 }
 
 // fetchNames lists objects of one kind. The broker filters queues and exchanges by prefix.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -81,8 +82,12 @@ func TestCompletionQueriesTheBrokerOnTheCommandLine(t *testing.T) {
 		{"http://x", "", "leader --api http://y ", "http://y:80", "/"},
 		{"", "", "consume --url ftp://h ", "", ""},
 	} {
-		t.Setenv("MIRRORMQ_API", c.api)
-		t.Setenv("MIRRORMQ_URL", c.url)
+		for variable, value := range map[string]string{"MIRRORMQ_API": c.api, "MIRRORMQ_URL": c.url} {
+			t.Setenv(variable, value)
+			if value == "" {
+				_ = os.Unsetenv(variable) // Setenv restores the variable when the test ends.
+			}
+		}
 		s := suggester{app: newApp(commands(), nil, io.Discard, io.Discard)}
 		words := strings.Split(c.line, " ")
 		s.read(words[:len(words)-1])

@@ -89,12 +89,10 @@ func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin
 
 // checkDefault returns an error if mirrormq's own variables name another cluster than the one at the default address.
 func checkDefault(ctx context.Context) error {
-	variable := brokerurl.APIVariable
-	if os.Getenv(variable) == "" {
-		variable = brokerurl.URLVariable
-	}
-	if brokerurl.LeadsElsewhere(ctx, variable, places.Local.API) {
-		return rabbitmqadmin.Usagef("%s does not lead to the broker at the default address, and this tool doesn't use it: name the broker with -H and -P", variable)
+	for _, variable := range []string{brokerurl.APIVariable, brokerurl.URLVariable} {
+		if brokerurl.LeadsElsewhere(ctx, variable, places.Local.API) {
+			return rabbitmqadmin.Usagef("%s does not lead to the broker at the default address, and this tool doesn't use it: name the broker with -H and -P", variable)
+		}
 	}
 	return nil
 }

@@ -42,9 +42,6 @@ func amqpFlags(more ...cli.Flag) []cli.Flag {
 // urlsOf returns the AMQP URLs of the command's brokers, with the vhost of --vhost if that is given.
 func urlsOf(c *cli.Context) ([]string, error) {
 	vhost := c.String("vhost")
-	if c.IsSet("vhost") && vhost == "" { // An unset shell variable must not select another vhost.
-		return nil, exit.Usagef("--vhost is empty")
-	}
 	urls, err := brokerurl.URLs(c.Context, c)
 	for i, text := range urls {
 		if u, err := neturl.Parse(text); err == nil && vhost != "" {

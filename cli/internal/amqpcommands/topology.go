@@ -62,8 +62,20 @@ func DeclareCommand() *cli.Command {
 	}
 }
 
+// readSettings returns the arguments of a declaration. A passive one compares nothing, so it takes no settings.
+func readSettings(c *cli.Context, of argflags.Target) (amqp091.Table, error) {
+	settings := []string{"type", "transient", "auto-delete", "internal"}
+	for _, flag := range of.Flags() {
+		settings = append(settings, flag.Names()[0])
+	}
+	if err := cmdline.Excludes(c, "passive", settings...); err != nil {
+		return nil, err
+	}
+	return of.Read(c)
+}
+
 func declareQueue(c *cli.Context, name string) error {
-	table, err := argflags.Queue.Read(c)
+	table, err := readSettings(c, argflags.Queue)
 	if err != nil {
 		return err
 	}
@@ -87,7 +99,7 @@ func declareQueue(c *cli.Context, name string) error {
 }
 
 func declareExchange(c *cli.Context, name string) error {
-	table, err := argflags.Exchange.Read(c)
+	table, err := readSettings(c, argflags.Exchange)
 	if err != nil {
 		return err
 	}

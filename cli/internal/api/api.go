@@ -66,6 +66,9 @@ func Call(c *cli.Context, method, path string, body, v any) error {
 
 // WithTimeout is like With, but uses the given timeout instead of --timeout.
 func WithTimeout(c *cli.Context, timeout time.Duration, fn func(context.Context, *Client) error) error {
+	if _, err := brokerurl.Of(c); err != nil { // The choice may wait for a silent port, so the timeout starts afterwards.
+		return err
+	}
 	ctx, cancel := context.WithTimeout(c.Context, timeout)
 	defer cancel()
 	return TryEach(ctx, c, fn)

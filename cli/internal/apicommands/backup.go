@@ -62,7 +62,9 @@ Examples:
 			&cli.BoolFlag{Name: "check", Usage: "verify FILE, without contacting a broker"},
 		),
 		Action: cmdline.WithArgument("a file, or - for standard output", func(c *cli.Context, path string) error {
-			switch {
+			switch err := cmdline.Excludes(c, "check", "vhost", "queue", "url", "api", "timeout"); {
+			case err != nil:
+				return err
 			case c.Bool("check"):
 				return checkBackup(c, path)
 			case path == "-" && c.Bool("json"):
@@ -87,15 +89,19 @@ func streamFlags(more ...cli.Flag) []cli.Flag {
 }
 
 // selectedPart returns the query parameters for --vhost and --queue.
-func selectedPart(c *cli.Context) url.Values {
-	part := url.Values{}
-	if queue := c.String("queue"); queue != "" {
-		part.Set("queue", queue)
-		part.Set("vhost", brokerurl.VhostOf(c))
-	} else if vhost := c.String("vhost"); vhost != "" {
-		part.Set("vhost", vhost)
+func selectedPart(c *cli.Context) (url.Values, error) {
+	if err := cmdline.NotEmpty(c, "vhost", "queue"); err != nil {
+		return nil, err
 	}
-	return part
+	part := url.Values{}
+	if c.IsSet("queue") {
+		part.Set("queue", c.String("queue"))
+	} else if !c.IsSet("vhost") {
+		return part, nil
+	}
+	vhost, err := brokerurl.VhostOf(c)
+	part.Set("vhost", vhost)
+	return part, err
 }
 
 func makeBackup(c *cli.Context, path string) error {
@@ -163,7 +169,10 @@ func devicesInWords(sessions, retained int) string {
 func receiveBackup(c *cli.Context, w io.Writer) (summary *backupfile.Summary, err error) {
 	ctx, moved, stop := withIdleTimeout(c)
 	defer stop()
-	query := selectedPart(c)
+	query, err := selectedPart(c)
+	if err != nil {
+		return nil, err
+	}
 	query.Set("gaps", "true")
 	path := "backup?" + query.Encode()
 	err = api.TryEach(ctx, c, func(ctx context.Context, a *api.Client) error {

@@ -8,7 +8,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/redact"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -34,9 +33,6 @@ Examples:
    mirrormq bug-report > report.json`,
 		Flags: api.Flags(),
 		Action: func(c *cli.Context) error {
-			if c.NArg() > 0 {
-				return exit.Usagef("unexpected argument %q", c.Args().First())
-			}
 			report := bugReport{Time: time.Now().UTC(), Version: version, Go: runtime.Version(), System: runtime.GOOS + "/" + runtime.GOARCH}
 			failure := api.With(c, report.collect)
 			if failure != nil {

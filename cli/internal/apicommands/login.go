@@ -1,6 +1,7 @@
 package apicommands
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
@@ -41,6 +43,10 @@ Examples:
 }
 
 func testLogin(c *cli.Context) (err error) {
+	err = cmp.Or(cmdline.Excludes(c, "certificate", "password-stdin"), cmdline.Excludes(c, "data", "url", "api"), cmdline.NotEmpty(c, "data"))
+	if err != nil {
+		return err
+	}
 	test := apitypes.LoginTest{Username: c.Args().First(), Certificate: c.Bool("certificate"), Vhost: c.String("vhost")}
 	switch {
 	case c.NArg() > 1, test.Certificate && c.NArg() == 0:

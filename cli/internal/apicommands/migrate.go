@@ -72,7 +72,7 @@ func namesOldBroker(c *cli.Context) bool { return c.IsSet("from") || c.IsSet("fr
 
 // namesDestination reports whether a dry run asks a cluster, instead of a broker that it starts for the trial.
 func namesDestination(c *cli.Context) bool {
-	return c.IsSet("to") || c.IsSet("api") || cmdline.IsTyped(c, "url")
+	return c.IsSet("to") || c.IsSet("api") || c.IsSet("url")
 }
 
 func migrate(c *cli.Context) error {

@@ -92,9 +92,6 @@ type mqttDeletion struct {
 func (d *mqttDeletion) path() string { return mqttPath(d.c, "deletion/"+d.kind) }
 
 func (d *mqttDeletion) fetchPreview(query url.Values) error {
-	if d.c.String("vhost") == "" {
-		return exit.Usagef("--vhost is empty")
-	}
 	return explainMQTTNotFound(d.c, api.Call(d.c, http.MethodGet, d.path()+"?"+query.Encode(), nil, &d.MQTTPreview))
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
-	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -50,16 +49,7 @@ Examples:
 			&cli.BoolFlag{Name: "force", Usage: "promote although another standby can't be reached"},
 			&cli.BoolFlag{Name: "abandon-site", Usage: "promote although the active site runs, if one of its groups has lacked its majority for 30s"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation"}),
-		Action: withoutArguments(promote),
-	}
-}
-
-func withoutArguments(action cli.ActionFunc) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		if _, err := cmdline.Positional(c); err != nil {
-			return err
-		}
-		return action(c)
+		Action: promote,
 	}
 }
 
@@ -67,7 +57,11 @@ func promote(c *cli.Context) error {
 	var standby *api.Client // All further requests must go to the broker that was shown.
 	var t apitypes.Takeover
 	request := apitypes.PromoteRequest{DryRun: true, Force: c.Bool("force"), AbandonSite: c.Bool("abandon-site")}
-	err := api.WithTimeout(c, api.DefaultTimeout, func(ctx context.Context, a *api.Client) error {
+	timeout := api.DefaultTimeout
+	if c.Bool("dry-run") && c.IsSet("timeout") { // This is the only request.
+		timeout = c.Duration("timeout")
+	}
+	err := api.WithTimeout(c, timeout, func(ctx context.Context, a *api.Client) error {
 		standby = a
 		return a.Do(ctx, http.MethodPost, "cluster/promote", request, &t)
 	})

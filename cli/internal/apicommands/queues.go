@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -45,6 +46,9 @@ func queues(ctx context.Context, c *cli.Context, a *api.Client) error {
 	}
 	if c.NArg() == 1 && c.Args().First() == "" {
 		return exit.Usagef("the queue's name is empty")
+	}
+	if err := cmdline.NotEmpty(c, "vhost"); err != nil && c.NArg() == 1 {
+		return err
 	}
 	if c.IsSet("columns") && c.Bool("json") {
 		return exit.Usagef("--columns applies to the table, not to --json")

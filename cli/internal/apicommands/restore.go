@@ -102,7 +102,10 @@ func sendBackup(c *cli.Context, from io.Reader, size int64) (restored apitypes.R
 		return bytesLine(body.count.Load(), size, took)
 	})
 	defer p.Stop()
-	part := selectedPart(c)
+	part, err := selectedPart(c)
+	if err != nil {
+		return restored, err
+	}
 	if c.Bool("append") {
 		part.Set("append", "true")
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -14,9 +13,6 @@ import (
 )
 
 func spreadQueues(c *cli.Context) error {
-	if _, err := cmdline.Positional(c); err != nil {
-		return err
-	}
 	o := clusterChange{
 		path: "spread", body: struct{}{}, what: "the queues are being spread",
 		left: func(v *apitypes.Cluster) (string, error) { return spreadingLeft(v), nil },

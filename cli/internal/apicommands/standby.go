@@ -45,7 +45,7 @@ Examples:
    mirrormq standby switch
    mirrormq standby switch --url admin:secret@10.0.0.7 --yes`,
 		Flags:  api.SlowFlags(changeTime, &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation"}),
-		Action: withoutArguments(switchSites),
+		Action: switchSites,
 	}
 }
 
@@ -151,11 +151,11 @@ correct the links that name its brokers. Then start them with this command.
 Examples:
    mirrormq standby start-links`,
 		Flags: api.Flags(),
-		Action: withoutArguments(func(c *cli.Context) error {
+		Action: func(c *cli.Context) error {
 			if err := api.Call(c, http.MethodPost, "cluster/start-links", struct{}{}, &json.RawMessage{}); err != nil {
 				return err
 			}
 			return ui.Report(c, struct{}{}, "the links are starting; mirrormq status lists those that are down")
-		}),
+		},
 	}
 }

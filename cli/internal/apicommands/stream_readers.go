@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -38,6 +39,9 @@ Examples:
 func listStreamReaders(ctx context.Context, c *cli.Context, a *api.Client, stream string) error {
 	path, vhost := "stream-readers", c.String("vhost")
 	if stream != "" {
+		if err := cmdline.NotEmpty(c, "vhost"); err != nil {
+			return err
+		}
 		vhost = cmp.Or(vhost, "/")
 		path += "/" + url.PathEscape(vhost) + "/" + url.PathEscape(stream)
 	} else if vhost != "" {

@@ -103,6 +103,9 @@ func wholeSeconds(c *cli.Context, flag string) (int64, error) {
 }
 
 func startTrace(c *cli.Context, name string) error {
+	if err := cmdline.NotEmpty(c, "id", "header", "key"); err != nil {
+		return err
+	}
 	size, err := bytesize.Parse(c.String("max-bytes"))
 	if err != nil || size <= 0 {
 		return exit.Usagef("--max-bytes %q: write a size such as 100MiB", c.String("max-bytes"))

@@ -32,9 +32,6 @@ func UserCommand() *cli.Command {
 // API client.
 func listAction(f func(context.Context, *cli.Context, *api.Client) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		if _, err := cmdline.Positional(c); err != nil {
-			return err
-		}
 		return api.With(c, func(ctx context.Context, a *api.Client) error { return f(ctx, c, a) })
 	}
 }

@@ -76,7 +76,7 @@ func (t Target) Flags() (flags []cli.Flag) {
 	return append(flags, &cli.StringSliceFlag{Name: "arg", Usage: "another setting: `NAME=TEXT` or NAME:=JSON, repeatable"})
 }
 
-// Read returns the settings from --arg and from the named flags, which win. It warns of each --arg
+// Read returns the settings from --arg and from the named flags. It warns of each --arg
 // that MirrorMQ does not know, but keeps it: the broker may be RabbitMQ with a plugin.
 func (t Target) Read(c *cli.Context) (amqp091.Table, error) {
 	given, err := ParseTable("arg", c.StringSlice("arg"))
@@ -97,6 +97,9 @@ func (t Target) Read(c *cli.Context) (amqp091.Table, error) {
 		if table[f.key], err = f.read(c); err != nil {
 			return nil, err
 		}
+		if other, isGiven := given[f.key]; isGiven && fmt.Sprint(other) != fmt.Sprint(table[f.key]) {
+			return nil, exit.Usagef("--%s and --arg %s set the same thing to different values: give one of them", f.Flag, f.key)
+		}
 	}
 	for _, f := range flags {
 		if f.Needs != "" && table[f.Needs] == nil && !t.isPolicy() { // The queue's own arguments may complete a policy.
@@ -104,6 +107,9 @@ func (t Target) Read(c *cli.Context) (amqp091.Table, error) {
 		}
 		if t == Queue && slices.Equal(f.Types, []string{"stream"}) && table["x-queue-type"] != "stream" { // A queue would ignore it.
 			return nil, exit.Usagef("--%s needs --type stream", f.Flag)
+		}
+		if t == Exchange && len(f.Types) > 0 && c.String("type") != f.Types[0] {
+			return nil, exit.Usagef("--%s needs --type %s", f.Flag, f.Types[0])
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(given)) {

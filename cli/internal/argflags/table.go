@@ -21,6 +21,7 @@ func ParseTable(flag string, pairs []string) (amqp091.Table, error) {
 		return nil, nil
 	}
 	t := amqp091.Table{}
+	pairOf := map[string]string{} // by name
 	for _, pair := range pairs {
 		name, value, ok := strings.Cut(pair, "=")
 		if !ok || name == "" || name == ":" {
@@ -30,6 +31,10 @@ func ParseTable(flag string, pairs []string) (amqp091.Table, error) {
 		if len(name) > MaxName {
 			return nil, exit.Usagef("--%s: the name %.20q… has %d bytes, but at most %d are allowed", flag, name, len(name), MaxName)
 		}
+		if earlier, isRepeated := pairOf[name]; isRepeated && earlier != pair {
+			return nil, exit.Usagef("--%s %s is given twice, with different values: give it once", flag, name)
+		}
+		pairOf[name] = pair
 		if !isJSON {
 			t[name] = value
 			continue

@@ -7,13 +7,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
-	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -78,41 +76,46 @@ func TestCandidatesKeepTheHostAndTLS(t *testing.T) {
 	}
 }
 
-func TestFlagsComeBeforeVariablesAndTheAPIBeforeTheURL(t *testing.T) {
+func TestFlagsReplaceVariablesAndOneSettingServesBothProtocols(t *testing.T) {
 	isolate.DefaultAddresses(t)
 	for _, c := range []struct{ url, api, urlVariable, apiVariable, amqp, http, vhost string }{
 		{"", "", "", "", "127.0.0.1:5672", "127.0.0.1:15672", ""},
-		{"", "", "", "http://a:1/prefix", "127.0.0.1:5672", "a:1", ""},
+		{"", "", "", "http://a:1/prefix", "a:1", "a:1", ""},
 		{"", "", "u/v", "", "u:5672", "u:5672", "v"},
-		{"", "", "", "http://a:1,", "127.0.0.1:5672", "a:1", ""},
-		{"", "", "amqp://app:p@localhost:5673/v", "", "localhost:5673", "127.0.0.1:15672", ""}, // scripts for 0.2.0
-		{"", "", "amqps://app:p@u/v", "", "u:5671", "127.0.0.1:15672", ""},
+		{"", "", "", "http://a:1,", "a:1", "a:1", ""},
+		{"", "", "amqp://app:p@localhost:5673/v", "", "localhost:5673", "localhost:5673", "v"},
+		{"", "", "amqps://app:p@u/v", "", "u:5671", "u:5671", "v"},
 		{"amqp://t/w", "", "", "http://a:1", "t:5672", "t:5672", "w"},
-		{"", "", "amqp://u/v", "http://a:1", "u:5672", "a:1", ""},
-		{"t/w", "", "amqp://u/v", "http://a:1", "t:5672", "t:5672", "w"},
-		{"t/w", "http://f:1", "amqp://u/v", "http://a:1", "t:5672", "f:1", ""},
+		{"", "", "amqp://u/v", "http://a:1", "u:5672", "a:1", "v"},
+		{"t", "", "amqp://u/v", "http://a:1", "t:5672", "t:5672", ""},
+		{"", "http://f:1", "amqp://u/v", "http://a:1", "f:1", "f:1", "v"},
+		{"t/w", "http://f:1", "amqp://u/v", "http://a:1", "t:5672", "f:1", "w"},
 	} {
-		t.Setenv(URLVariable, c.urlVariable)
-		t.Setenv(APIVariable, c.apiVariable)
-		amqp, _ := Choose(AMQP, c.url, c.api)
-		http, _ := Choose(HTTP, c.url, c.api)
-		if amqp.Addresses[0].HostPort() != c.amqp || http.Addresses[0].HostPort() != c.http || http.Vhost() != c.vhost {
-			t.Errorf("%+v: got %v, %v and vhost %q", c, amqp.Addresses, http.Addresses, http.Vhost())
+		for variable, value := range map[string]string{URLVariable: c.urlVariable, APIVariable: c.apiVariable} {
+			t.Setenv(variable, value)
+			if value == "" {
+				_ = os.Unsetenv(variable) // Setenv restores the variable when the test ends.
+			}
+		}
+		choice, err := Choose(c.url, c.api)
+		if err != nil {
+			t.Fatal(err)
+		}
+		vhost, _ := VhostOfURL(c.url)
+		if choice.AMQP.Addresses[0].HostPort() != c.amqp || choice.HTTP.Addresses[0].HostPort() != c.http || vhost != c.vhost {
+			t.Errorf("%+v: got %v, %v and vhost %q", c, choice.AMQP.Addresses, choice.HTTP.Addresses, vhost)
 		}
 	}
 }
 
 func TestAnEmptyVariableDoesNotSelectTheDefaultBroker(t *testing.T) {
-	t.Setenv(URLVariable, "")
-	t.Setenv(APIVariable, "")
-	for variable, flags := range map[string][]cli.Flag{URLVariable: {URLFlag()}, APIVariable: {URLFlag(), APIFlag()}} {
-		app := &cli.App{Commands: []*cli.Command{{Name: "c", Flags: flags, Action: func(c *cli.Context) error {
-			_, err := Of(c)
-			return err
-		}}}}
-		if err := cmdline.Run(t.Context(), app, []string{"mirrormq", "c"}); err == nil || err.Error() != variable+": the address is empty" {
-			t.Errorf("got %v, want an error about %s", err, variable)
-		}
+	for _, variable := range []string{URLVariable, APIVariable} {
+		t.Run(variable, func(t *testing.T) {
+			t.Setenv(variable, "")
+			if _, err := Choose("", ""); err == nil || err.Error() != variable+": the address is empty" {
+				t.Errorf("got %v, want an error about %s", err, variable)
+			}
+		})
 	}
 }
 
@@ -187,25 +190,5 @@ func TestASilentBrokerIsATimeout(t *testing.T) {
 	l := &List{Addresses: []Address{parsed(t, "amqp://"+silent.Addr().String())}}
 	if _, err := l.Find(ctx, HTTP); err == nil || exit.Classify(err).Code != exit.Timeout || !strings.Contains(err.Error(), "(no answer)") {
 		t.Errorf("got %v, want a timeout", err)
-	}
-}
-
-func TestAnOldScriptStaysAtTheDefaultAPI(t *testing.T) {
-	isolate.DefaultAddresses(t)
-	t.Setenv(APIVariable, "")
-	for variable, want := range map[string]string{
-		"amqp://app:secret@localhost": "this command logs in as guest, and not as the user of MIRRORMQ_URL",
-		"amqp://localhost/shop":       `this command ignores the vhost "shop" of MIRRORMQ_URL`,
-		"amqp://localhost":            "",
-		"":                            "",
-	} {
-		t.Setenv(URLVariable, variable)
-		l, err := Choose(HTTP, "", "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := l.Addresses[0].URL(); got != DefaultAPI || l.Vhost() != "" || l.note(true) != want {
-			t.Errorf("%q: got %s, the vhost %q and the note %q; want the default API and the note %q", variable, got, l.Vhost(), l.note(true), want)
-		}
 	}
 }

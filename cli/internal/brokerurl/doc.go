@@ -1,4 +1,5 @@
-// Package brokerurl turns --url and --api into the URLs of brokers' AMQP listeners and HTTP APIs.
+// Package brokerurl chooses the brokers and the vhost of every command (choice.go), and finds the URLs of
+// those brokers' AMQP listeners and HTTP APIs.
 //
 // A URL that already names the wanted protocol is used as it is. For any other URL, the package asks
 // the broker for its ports, without a login: AMQP's handshake holds them, and so does GET /ports.

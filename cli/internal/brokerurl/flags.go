@@ -3,15 +3,11 @@ package brokerurl
 import (
 	"cmp"
 	"context"
-	"net/url"
-	"os"
-	"strings"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/host/places"
 )
 
@@ -42,79 +38,44 @@ func URLFlag() cli.Flag {
 
 // APIFlag returns the flag --api.
 func APIFlag() cli.Flag {
-	return &cli.StringFlag{Name: "api", EnvVars: []string{APIVariable}, Usage: "the `URL` of the HTTP API, if --url can't find it; overrides --url"}
-}
-
-// Choose returns the list that a command uses for a protocol. The arguments hold the values of --url
-// and --api on the command line, or "". For HTTP, a flag comes before a variable, and then the API's
-// own setting comes before the URL. The caller must call List.Settle before it uses the list.
-func Choose(want Protocol, typedURL, typedAPI string) (*List, error) {
-	switch urls, apis := os.Getenv(URLVariable), os.Getenv(APIVariable); {
-	case want == HTTP && typedAPI != "":
-		return ParseAPIs("--api", typedAPI)
-	case typedURL != "":
-		return ParseList("--url", typedURL)
-	case urls == "" && apis == "" && os.Getenv(LoginVariable) != "":
-		return localWithLogin(want, os.Getenv(LoginVariable))
-	case want == HTTP && apis != "":
-		return ParseAPIs(APIVariable, apis)
-	case want == HTTP && (urls == "" || hasAMQPScheme(urls)):
-		return localUnless(HTTP, URLVariable, urls)
-	case urls != "":
-		return ParseList(URLVariable, urls)
-	default:
-		return localUnless(AMQP, APIVariable, apis)
-	}
-}
-
-// localWithLogin returns the default address of a protocol, with the login USER:PASSWORD.
-func localWithLogin(want Protocol, login string) (*List, error) {
-	user, password, isPair := strings.Cut(login, ":")
-	if !isPair || user == "" {
-		return nil, exit.Usagef("%s: write USER:PASSWORD", LoginVariable)
-	}
-	l, _ := localUnless(want, "", "") // Only a variable's value can be invalid.
-	l.Source = LoginVariable
-	l.Addresses[0].login, l.Addresses[0].whole = url.UserPassword(user, password), ""
-	return l, nil
+	return &cli.StringFlag{Name: "api", EnvVars: []string{APIVariable}, Usage: "the `URL` of the HTTP API, if --url can't find it"}
 }
 
 // listKey is the key of the command's List in the app's Metadata.
 const listKey = "brokers"
 
-// Of returns the brokers of the running command.
+// Of returns the brokers of the running command. The first call may take compareTime.
 func Of(c *cli.Context) (*List, error) {
 	if l := InUse(c); l != nil {
 		return l, nil
 	}
-	typed := map[string]string{}
 	for _, flag := range []string{"url", "api"} {
-		if !cmdline.IsTyped(c, flag) {
-			continue
-		}
-		if typed[flag] = c.String(flag); typed[flag] == "" { // An empty shell variable must not select another broker.
+		if cmdline.IsTyped(c, flag) && c.String(flag) == "" { // A script's unset variable must not select another broker.
 			return ParseList("--"+flag, "")
 		}
 	}
-	own, variable := "url", URLVariable
-	if ProtocolOf(c.Command) == HTTP {
-		own, variable = "api", APIVariable
+	if flag := vhostFlag(c); flag != nil && (flag.Value != "" || ProtocolOf(c.Command) == AMQP || coversAllVhosts(c)) {
+		if err := cmdline.NotEmpty(c, "vhost"); err != nil { // Only in a list does that mean all vhosts.
+			return nil, err
+		}
 	}
-	if len(typed) == 0 && c.IsSet(own) && c.String(own) == "" { // Nor must an empty variable.
-		return ParseList(variable, "")
-	}
-	if len(typed) == 0 && c.IsSet("url") && c.String("url")+os.Getenv(APIVariable) == "" {
-		return ParseList(URLVariable, "")
-	}
-	if flag, is := cmdline.FlagOf(c.Command, "vhost").(*cli.StringFlag); is && flag.Value != "" && c.String("vhost") == "" {
-		return nil, exit.Usagef("--vhost is empty")
-	}
-	l, err := Choose(ProtocolOf(c.Command), typed["url"], typed["api"])
+	choice, err := Choose(typed(c, "url"), typed(c, "api"))
 	if err == nil {
-		l = l.Settle(c.Context)
-		Use(c, l)
+		err = choice.Check(c.Context)
 	}
-	return l, err
+	if err != nil {
+		return nil, err
+	}
+	Use(c, choice.For(ProtocolOf(c.Command)))
+	return InUse(c), nil
+}
+
+// typed returns the value that a flag has on the command line, or "".
+func typed(c *cli.Context, flag string) string {
+	if !cmdline.IsTyped(c, flag) {
+		return ""
+	}
+	return c.String(flag)
 }
 
 // Use makes the running command use other brokers than its flags name.
@@ -140,40 +101,38 @@ func URLs(ctx context.Context, c *cli.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ui.IsTerminal(c.App.ErrWriter) { // Scripts get no new output.
-		if note := l.note(cmdline.FlagOf(c.Command, "vhost") != nil && !c.IsSet("vhost")); note != "" {
-			ui.Say(c, "note: %s; remove the scheme from the variable to change that", note)
-		}
-	}
 	return l.Find(ctx, ProtocolOf(c.Command))
 }
 
-// Vhost returns the vhost that the list gives to a command, or "".
-func (l *List) Vhost() string { return l.Addresses[0].Vhost }
-
-// VhostOf returns the vhost in which the running command looks up a name.
-func VhostOf(c *cli.Context) string {
-	named := c.String("vhost")
-	if l, err := Of(c); err == nil {
-		named = cmp.Or(named, l.Vhost())
+// VhostOf returns the vhost in which a command that covers all vhosts looks up a name.
+func VhostOf(c *cli.Context) (string, error) {
+	if vhost := c.String("vhost"); vhost != "" {
+		return vhost, nil
 	}
-	return cmp.Or(named, "/")
+	vhost, err := VhostOfURL(typed(c, "url"))
+	return cmp.Or(vhost, "/"), err
 }
 
-// carryVhost makes the URL's vhost the default of --vhost, for lists and for commands that work in
-// one vhost. Backups and definitions still cover all vhosts, so that they lack nothing by surprise.
+// vhostFlag returns the command's flag --vhost, or nil if it has none that takes one vhost.
+func vhostFlag(c *cli.Context) *cli.StringFlag {
+	flag, _ := cmdline.FlagOf(c.Command, "vhost").(*cli.StringFlag)
+	return flag
+}
+
+// coversAllVhosts reports whether the command copies a whole cluster unless it has --vhost. A URL doesn't narrow such
+// a command, so that no copy lacks anything by surprise.
+func coversAllVhosts(c *cli.Context) bool {
+	return slices.Contains([]string{"backup", "restore", "export", "import"}, c.Command.Name)
+}
+
+// carryVhost makes the URL's vhost the default of --vhost.
 func carryVhost(c *cli.Context, _ string) error {
-	flag, is := cmdline.FlagOf(c.Command, "vhost").(*cli.StringFlag)
-	if !is || c.IsSet("vhost") || (flag.Value == "" && c.Command.Name != "list" && c.Command.Name != "queues") {
+	if vhostFlag(c) == nil || c.IsSet("vhost") || coversAllVhosts(c) {
 		return nil
 	}
-	l, err := Of(c)
-	if err != nil || l.Vhost() == "" {
+	vhost, err := VhostOfURL(typed(c, "url"))
+	if err != nil || vhost == "" {
 		return err
 	}
-	if l.mayBeLocal && flag.Value != "" && flag.Value != l.Vhost() {
-		return exit.Errorf(exit.Usage, "give --vhost, or remove the scheme from the variable",
-			"%s names the vhost %q, but this command would use %q on a local broker", URLVariable, l.Vhost(), flag.Value)
-	}
-	return c.Set("vhost", l.Vhost())
+	return c.Set("vhost", vhost)
 }

@@ -25,11 +25,7 @@ type List struct {
 	// then doesn't repeat that login, which would fill the broker's log.
 	IsLoginRefused atomic.Bool
 
-	// named is set if the list is the default address, although a variable names brokers: see released.go.
-	named *List
-	// mayBeLocal is set if the list replaces the default address without proof that their clusters differ.
-	mayBeLocal bool
-	found      sync.Map // by listenerKey
+	found sync.Map // by listenerKey
 }
 
 type listenerKey struct {

@@ -1,5 +1,5 @@
-// Package cmdline parses a command line with urfave/cli. It lets flags follow arguments, and
-// explains mistakes.
+// Package cmdline parses a command line with urfave/cli. It lets flags follow arguments, refuses
+// what a command would ignore, and explains mistakes.
 package cmdline
 
 import (
@@ -46,7 +46,7 @@ func TypedArgs(c *cli.Context) []string { return c.App.Metadata[givenArgs].([]st
 // applyDefaults applies the settings that all commands share.
 func applyDefaults(commands []*cli.Command) {
 	for _, c := range commands {
-		c.OnUsageError = usageError
+		c.OnUsageError, c.Before = usageError, refuseIgnored
 		// `publish help` publishes to the queue "help".
 		c.HideHelpCommand = true
 		for i, f := range c.Flags {

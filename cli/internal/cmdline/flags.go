@@ -58,14 +58,6 @@ func FlagOf(command *cli.Command, arg string) cli.Flag {
 	return nil
 }
 
-// IsTyped reports whether a flag is on the command line, and not only in the environment.
-func IsTyped(c *cli.Context, name string) bool {
-	return c.IsSet(name) && slices.ContainsFunc(TypedArgs(c), func(arg string) bool {
-		f := FlagOf(c.Command, arg)
-		return strings.HasPrefix(arg, "-") && f != nil && f.Names()[0] == name
-	})
-}
-
 // usageError explains why the flag parser has refused a command's arguments. The parser's errors
 // are plain text, so usageError sets the flags again, one at a time, to find the one at fault.
 func usageError(c *cli.Context, parsing error, _ bool) error {
@@ -75,10 +67,7 @@ func usageError(c *cli.Context, parsing error, _ bool) error {
 			return exit.Usagef("%w", err)
 		}
 	}
-	args := TypedArgs(c)
-	if parent := c.Lineage()[1]; parent.Command != nil {
-		args = parent.Args().Slice()
-	}
+	args := ownArgs(c)
 	var names []string
 	for i := 1; i < len(args) && len(args[i]) > 1 && args[i][0] == '-' && args[i] != "--"; i++ {
 		name, value, assigned := strings.Cut(strings.TrimPrefix(args[i][1:], "-"), "=")

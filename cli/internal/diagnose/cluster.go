@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,6 +129,6 @@ func queueRuns(ctx context.Context, c *cli.Context, a *api.Client) bool {
 		return false
 	}
 	var q apitypes.Queue
-	err := a.Get(ctx, api.QueuePath(brokerurl.VhostOf(c), c.Args().First()), &q)
+	err := a.Get(ctx, api.QueuePath(cmp.Or(c.String("vhost"), "/"), c.Args().First()), &q)
 	return err == nil && q.Node != "" && q.State == "running"
 }

@@ -25,7 +25,10 @@ const startPoll = 100 * time.Millisecond
 func (x *ctl) connect(ctx context.Context, waits bool) error {
 	if list := os.Getenv(brokerurl.APIVariable); list != "" {
 		x.node = chooseNode(x.options["node"]).orInherited()
-		return x.connectToAny(ctx, strings.Split(list, ","))
+		if err := x.connectToAny(ctx, strings.Split(list, ",")); err != nil {
+			return err
+		}
+		return x.checkVariables(ctx)
 	}
 	for {
 		access, err := localAccess()
@@ -40,6 +43,20 @@ func (x *ctl) connect(ctx context.Context, waits bool) error {
 		}
 	}
 }
+
+// checkVariables returns an error if mirrormq's own commands would reach another cluster than this tool.
+func (x *ctl) checkVariables(ctx context.Context) error {
+	if x.isNamedByOption() {
+		return nil
+	}
+	if err := brokerurl.CheckVariables(ctx); err != nil {
+		return errors.Join(errOtherBroker, fail(exitUnavailable, "%v: unset one of the variables, or choose the broker with --node %s", err, x.broker))
+	}
+	return nil
+}
+
+// isNamedByOption reports whether --node names the connected broker. An option overrides a variable.
+func (x *ctl) isNamedByOption() bool { return x.node.source == nodeOption && x.node.names(x.broker) }
 
 // connectToLocal connects to the broker that has written the access file.
 func (x *ctl) connectToLocal(ctx context.Context, access *localaccess.Access) (err error) {
@@ -70,7 +87,7 @@ func (x *ctl) checkLocal(ctx context.Context, access *localaccess.Access) (err e
 	switch {
 	case x.node.name != access.Node && !x.node.allows(x.broker, true):
 		return x.refuseNode("the broker on this machine")
-	case x.node.source == nodeOption && x.node.names(x.broker): // An option overrides a variable.
+	case x.isNamedByOption():
 		return nil
 	case brokerurl.LeadsElsewhere(ctx, brokerurl.URLVariable, access.API):
 		return fail(exitUnavailable, "MIRRORMQ_URL does not lead to the cluster of %s, the broker on this machine: "+

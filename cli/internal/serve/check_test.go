@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	"github.com/mirrormq/mirrormq/log"
@@ -115,7 +116,7 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 	} {
 		for _, check := range []string{"", "--check"} {
 			args := strings.Fields("serve --amqp 127.0.0.1:0 --http - --data " + filepath.Join(dir, "new") + " " + c.flags + " " + check)
-			clitest.Run(t, "", args...).Want(t, c.code, c.say)
+			clitest.Run(t, "", launch.Override(args...)...).Want(t, c.code, c.say)
 		}
 	}
 }

@@ -39,7 +39,7 @@ Ctrl-C stops them all. A second signal kills them, which loses no confirmed
 messages. The signals also stop any dead broker that you have restarted by hand.
 
 Each line of output begins with the broker's name. Brokers print only warnings and
-errors, unless you pass --log-level after --.
+errors, unless you pass --log-level after --. A flag there replaces the cluster's own.
 
 Use this command for experiments and tests: if the machine fails, all brokers fail.
 
@@ -145,10 +145,13 @@ func planCluster(c *cli.Context, out *prefixes) ([]*localBroker, error) {
 			b.protocols = append(b.protocols, ports[len(portFlags)+k][i])
 			listeners = append(listeners, "--"+p.Flag, b.protocols[k])
 		}
-		b.args = append([]string{
-			"serve", "--name", b.name, "--data", b.data,
+		own := []string{
+			"--name", b.name, "--data", b.data,
 			"--amqp", ports[0][i], "--http", ports[1][i], "--prometheus", metrics[i], "--backbone", ports[2][i], "--cluster", strings.Join(members, ","),
-		}, slices.Concat(listeners, secret, shape, c.Args().Slice())...)
+		}
+		if b.args, err = withPassedFlags(c, slices.Concat(own, listeners, secret, shape)); err != nil {
+			return nil, err
+		}
 		b.out = out.with(b.name, i)
 		brokers[i] = b
 	}

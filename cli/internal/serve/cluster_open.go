@@ -38,9 +38,6 @@ Examples:
 }
 
 func openCluster(c *cli.Context) error {
-	if c.NArg() > 0 {
-		return exit.Usagef("unexpected argument %q", c.Args().First())
-	}
 	if c.String("backbone") == "" || c.String("cluster-secret-file") == "" {
 		return exit.Usagef("needs --backbone HOST:PORT and --cluster-secret-file PATH")
 	}

@@ -234,9 +234,6 @@ func prometheusBeside(http string) string {
 
 // serveConfig builds the broker's configuration from the flags and the configuration file.
 func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
-	if c.NArg() > 0 {
-		return broker.Config{}, configFile{}, exit.Usagef("serve takes flags only; unexpected argument %q", c.Args().First())
-	}
 	file, err := readConfig(c, c.String("config"))
 	if err := file.preferGiven(c); err != nil {
 		return broker.Config{}, file, err
@@ -252,7 +249,7 @@ func serveConfig(c *cli.Context) (broker.Config, configFile, error) {
 	if err := config.Validate(); err != nil {
 		return broker.Config{}, file, file.origins.locate(&exit.Error{Code: exit.Usage, Err: err})
 	}
-	return config, file, nil
+	return config, file, refuseUnused(c, &config)
 }
 
 // flagsConfig converts the flags to a configuration. It checks each value on its own, not in

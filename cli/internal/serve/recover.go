@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -51,6 +52,12 @@ Examples:
 func recoverCluster(c *cli.Context) error {
 	if c.String("data") == "" {
 		return exit.Usagef("needs --data DIR, the data directory of a stopped broker")
+	}
+	if err := cmdline.Excludes(c, "json", "confirm", "backbone"); err != nil {
+		return err
+	}
+	if c.Bool("json") && c.NArg() > 0 {
+		return exit.Usagef("--json describes only this broker, and can't be combined with the file %q", c.Args().First())
 	}
 	if err := reviewRecovery(c); err != nil || c.Bool("json") {
 		return err
