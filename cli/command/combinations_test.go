@@ -69,6 +69,8 @@ var voidFlags = map[string]string{
 	"exchange declare x --hash-header h":                            "--hash-header x-consistent-hash",
 	"queue declare q --ttl 1m --arg x-message-ttl:=5":               "--ttl --arg",
 	"policy set p q --ttl 1m --arg message-ttl:=5":                  "--ttl --arg",
+	"policy set p q --ttl 1m --apply-to exchanges":                  "--ttl --apply-to",
+	"policy set p q --alternate x --apply-to queues":                "--alternate --apply-to",
 	"publish q x -H a=1 --header a=2":                               "--header twice",
 	"bind x q -k a -k b":                                            "--routing-key twice",
 	"queues q --vhost=":                                             "--vhost empty",

@@ -85,8 +85,25 @@ func wantedPolicy(c *cli.Context) (p policy, err error) {
 	if err := cmdline.OneOf("apply-to", p.ApplyTo, "queues", "exchanges", "all", "classic_queues", "quorum_queues", "streams"); err != nil {
 		return p, err
 	}
+	if err := checkObjects(definition, p.ApplyTo); err != nil {
+		return p, err
+	}
 	p.Definition, err = json.Marshal(definition)
 	return p, err
+}
+
+// checkObjects refuses a setting that none of the objects of --apply-to takes. The broker would store it, and ignore it.
+func checkObjects(definition amqp091.Table, applyTo string) error {
+	object := catalogue.Queue
+	if applyTo == "exchanges" {
+		object = catalogue.Exchange
+	}
+	for _, key := range slices.Sorted(maps.Keys(definition)) {
+		if a := catalogue.OfPolicyKey(key); a != nil && a.Flag != "" && applyTo != "all" && !slices.Contains(a.Of, object) {
+			return exit.Usagef("--%s is only for %ss, and can't be combined with --apply-to %s", a.Flag, a.Of[0], applyTo)
+		}
+	}
+	return nil
 }
 
 // objectsOf returns the default of --apply-to. RabbitMQ's default, "all", was turned down: a policy
