@@ -207,7 +207,7 @@ func (p *Producer) isReturned(r *pending, back *amqp091.Return) bool {
 	}
 	m := &r.message
 	id := m.MessageID
-	if id == "" {
+	if id == "" && !m.original.verbatim {
 		id = messageID(p.name, r.sequence)
 	}
 	// An id alone identifies no publish: a received message keeps its id when it is published again.

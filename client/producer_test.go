@@ -2,12 +2,15 @@ package client_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
@@ -42,11 +45,30 @@ func TestAMessageArrivesAsItWasPublished(t *testing.T) {
 	}
 	want := sent
 	want.Headers = client.Headers{"a": "x", "n": int64(5), "x-ack-quorum": "all"}
-	if fmt.Sprintf("%+v", got.Message) != fmt.Sprintf("%+v", want) {
+	if exportedFields(t, got.Message) != exportedFields(t, want) {
 		t.Errorf("got  %+v\nwant %+v", got.Message, want)
 	}
 	if len(sent.Headers) != 2 {
 		t.Errorf("the caller's headers were changed: %v", sent.Headers)
+	}
+}
+
+func exportedFields(t *testing.T, m client.Message) string {
+	t.Helper()
+	text, err := json.Marshal(m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// The producer has neither a sequence number nor a default id by which to know the returned message.
+func TestAVerbatimMessageWithoutAnIDIsReportedAsUnroutable(t *testing.T) {
+	parallel(t)
+	p := producer(t, setup(t), client.ProducerConfig{NotIdempotent: true})
+	err := p.Publish(deadline(t), client.Verbatim("", "nowhere", amqp091.Publishing{}))
+	if _, is := errors.AsType[*client.UnroutableError](err); !is {
+		t.Errorf("BROKEN PROMISE: Publish = %v, want an UnroutableError", err)
 	}
 }
 

@@ -92,9 +92,7 @@ func TestPropertiesArriveAsGiven(t *testing.T) {
 	}
 	delete(m.Properties, "timestamp")
 	headers, _ := m.Properties["headers"].(map[string]any)
-	for _, name := range []string{"x-producer", "x-producer-sequence"} { // RabbitMQ passes them on.
-		delete(headers, name)
-	}
+	delete(headers, "x-publish-number") // The SDK sends it to RabbitMQ.
 	got, _ := json.Marshal(m.Properties)
 	const want = `{"content_type":"application/json","correlation_id":"c","delivery_mode":2,"expiration":"3600000",` +
 		`"headers":{"a":"x,y","n":5},"message_id":"m","priority":4,"type":"t"}`
