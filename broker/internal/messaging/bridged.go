@@ -1,9 +1,13 @@
 package messaging
 
 import (
+	"crypto/sha256"
+	"fmt"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -12,7 +16,8 @@ import (
 // A migration moves queues from another broker, the old one, to this cluster. Its bridge is the connection that
 // passes the messages on. The bridge publishes each message straight to its queue, through the default exchange, so
 // the message would lose its original exchange, routing key and delivery count. The bridge therefore sends those
-// three in a header, entry.BridgeHeader, and this file puts them back.
+// three in a header, entry.BridgeHeader, and this file puts them back. The command "publish" does the like with
+// entry.ReloadHeader, for the messages of a file.
 
 // maxBridgedDeliveries keeps a delivery count from another broker within the 16 bits that a queue stores.
 const maxBridgedDeliveries = 1 << 15
@@ -55,12 +60,50 @@ func (p *Publisher) takeBridgeHeader(properties amqp.RawProperties) amqp.RawProp
 	}
 	// The old broker deletes the message after the confirm, so the confirm has to wait for the commit.
 	in.Options.MinQuorum = c.broker.quorums.Load().Stronger(in.Options.MinQuorum, replicate.QuorumMajority)
-	if len(in.Route.Targets) > 0 { // An unroutable message goes back to the bridge with the exchange and key that it sent.
+	p.restoreOrigin(origin)
+	return properties.AppendWithout(nil, entry.BridgeHeader)
+}
+
+// takeReloadHeader applies entry.ReloadHeader to the publish that is arriving, and returns the properties without
+// that header. REQUIRES: the publish has the header, and its final route.
+func (p *Publisher) takeReloadHeader(properties amqp.RawProperties) (amqp.RawProperties, error) {
+	in := &p.incoming
+	headers, _ := properties.Headers()
+	field, _ := headers.Lookup(entry.ReloadHeader)
+	if field.Type != 'F' || in.Options.Sequence == 0 { // 'F' is AMQP's type of a table.
+		return nil, amqp.PreconditionFailed("invalid %s header: it must be a table, in the publish of an idempotent producer", entry.ReloadHeader)
+	}
+	// The producers of all reloads belong to one user (see producers.userOf), so the name must tell the real ones apart.
+	in.Options.Producer = fmt.Appendf(nil, "reload/%x", sha256.Sum256(fmt.Appendf(nil, "%q%s", p.parts.user, in.Options.Producer)))
+	origin := amqp.RawTable(field.Bytes)
+	if _, hasKey := origin.Lookup("key"); hasKey && len(in.Route.Exchange) == 0 {
+		if err := p.mayPublishWith(string(shortText(origin, "exchange")), string(shortText(origin, "key"))); err != nil {
+			return nil, err
+		}
+		p.restoreOrigin(origin)
+	}
+	r := &p.parts.rewriter
+	return keepSmall(&r.reload, properties.AppendWithout(r.reload[:0], entry.ReloadHeader)), nil
+}
+
+// mayPublishWith returns error 403 unless the user may publish with an exchange and a routing key, because consumers
+// may rely on those permissions. The exchange need not exist: a file may come from another cluster.
+func (p *Publisher) mayPublishWith(exchange, key string) error {
+	a := p.parts.access
+	return a.FirstLocalRefusal(a.Needs(users.Write, topology.ExchangeKind, exchange), func(s *topology.State) *amqp.Error {
+		return a.CheckTopics(s, users.Write, s.Exchange(p.parts.vhost, exchange), key)
+	})
+}
+
+// restoreOrigin makes the arriving publish look as if it had come with a table's "exchange" and "key". It still goes
+// to the same queue. An unroutable publish stays as it is, so that it returns with the exchange and key that were sent.
+func (p *Publisher) restoreOrigin(origin amqp.RawTable) {
+	in := &p.incoming
+	if len(in.Route.Targets) > 0 {
 		r := *in.Route
 		r.Exchange, r.Key = shortText(origin, "exchange"), shortText(origin, "key")
 		in.Route = &r
 	}
-	return properties.AppendWithout(nil, entry.BridgeHeader)
 }
 
 // shortText returns a copy of a table's string, cut to the length of an AMQP short string.

@@ -45,7 +45,7 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 	} else if o.Checksum != 0 {
 		ops = queue.AppendChecked(ops, o.Checksum)
 	}
-	vhost, user := p.client.vhost, p.userOf(o.Producer)
+	vhost, user := p.client.vhost, p.userOf(o)
 	if !p.needsArrivalName(o, r, t) {
 		return o.AppendProducerSequence(ops, vhost, user)
 	}
@@ -55,9 +55,10 @@ func (p *producers) appendProducer(ops []byte, o *queueargs.PublishOptions, r *r
 
 // userOf returns the user to which a producer's name belongs: each user has its own names. A link that moves messages
 // publishes as the fixed user MoveUser, so that no queue drops those messages because of their deduplication keys.
-func (p *producers) userOf(producer []byte) string {
-	movesMessages := queueargs.IsLinkProducer(producer) && bytes.HasSuffix(producer, []byte(entry.MovedProducerSuffix))
-	if movesMessages && p.client.isLocalLink {
+// So does a client that reloads messages.
+func (p *producers) userOf(o *queueargs.PublishOptions) string {
+	movesMessages := queueargs.IsLinkProducer(o.Producer) && bytes.HasSuffix(o.Producer, []byte(entry.MovedProducerSuffix))
+	if o.IsReload || (movesMessages && p.client.isLocalLink) {
 		return queue.MoveUser
 	}
 	return p.client.user

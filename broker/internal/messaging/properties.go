@@ -76,7 +76,7 @@ func (p *Publisher) takeLimitHeader(properties amqp.RawProperties) (amqp.RawProp
 // until the next call of that method. The reader owns the rewriter.
 type rewriter struct {
 	// Each method has a buffer of its own, because one publish may pass through all of them.
-	producer, limit, delay, sections []byte
+	producer, limit, reload, delay, sections []byte
 }
 
 // withoutProducer returns the properties without the producer's headers.

@@ -118,12 +118,17 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 			return err
 		}
 	}
-	if p.isBridged() { // The message must reach only the named queue.
+	if p.isBridged() || (in.Options.IsReload && len(in.Route.Exchange) == 0) { // The message must reach only the named queue.
 		extraKeys = nil
 	}
 	// The route of BeginPublish knew only the exchange and the key, and this broker's topology may have been outdated.
 	if err := p.parts.verifier.Complete(&in.Publish, extraKeys, properties, p.isAnswered()); err != nil {
 		return err
+	}
+	if in.Options.IsReload {
+		if properties, err = p.takeReloadHeader(properties); err != nil {
+			return err
+		}
 	}
 	properties = p.storedForm(properties, sections, bcc)
 	in.size, in.got = size, 0

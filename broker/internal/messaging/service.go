@@ -191,7 +191,7 @@ func (s *Service) Greeting() (g Greeting) {
 	})
 	g.ForLinks = append(g.ForLinks, entry.LinkProducerCapability, entry.LinkChecksumCapability, entry.LinkReturnsCapability)
 	if s.metadata.FormatLevel() >= topology.LimitRuleLevel {
-		g.ForLinks = append(g.ForLinks, entry.WithinLimitsCapability)
+		g.ForLinks = append(g.ForLinks, entry.WithinLimitsCapability, entry.ReloadCapability)
 	}
 	if s.identifies() {
 		g.ForLinks = append(g.ForLinks, entry.IdentityCapability)

@@ -8,12 +8,14 @@ import (
 	"io"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
@@ -22,8 +24,10 @@ import (
 // highest limit that a broker can be configured with.
 const maxBody = 512 << 20
 
-// bodies yields the message bodies to publish: one repeated body, generated bodies, or input lines.
+// bodies yields messages that differ only in their bodies: one repeated body, generated bodies, or input lines.
 type bodies struct {
+	template client.Message
+
 	left  int64 // maximum number of remaining bodies
 	body  []byte
 	size  int // size of generated bodies; 0 if none are generated
@@ -31,8 +35,8 @@ type bodies struct {
 	lines <-chan line // nil unless the bodies are lines of input
 	typed bool        // true if the input is a terminal
 	stop  context.CancelFunc
-	// warning describes a suspicious body that was published anyway.
-	warning string
+	// suspicion describes a suspicious body that was published anyway.
+	suspicion string
 }
 
 type line struct {
@@ -44,9 +48,6 @@ type line struct {
 // messages, or 0 if that number depends on the input.
 func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error) {
 	count := int64(c.Int("count"))
-	if c.IsSet("count") && count < 1 {
-		return nil, 0, exit.Usagef("--count %d: must be at least 1", count)
-	}
 	sources := len(args)
 	for _, flag := range []string{"file", "size"} {
 		if c.IsSet(flag) {
@@ -73,9 +74,9 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 		}
 		switch {
 		case len(b.body) == 0:
-			b.warning = "--file " + c.String("file") + " is empty, and so is the message that was published"
+			b.suspicion = "--file " + c.String("file") + " is empty, and so is the message that was published"
 		case savedtext.Marked(b.body):
-			b.warning = "--file: the body begins with a byte-order mark, which was published too: save the file as UTF-8 without one"
+			b.suspicion = "--file: the body begins with a byte-order mark, which was published too: save the file as UTF-8 without one"
 		}
 	default:
 		b.typed = ui.IsTerminal(c.App.Reader)
@@ -92,8 +93,19 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 	return b, b.left, nil
 }
 
-// next returns the next body, or io.EOF after the last. The caller may keep the slice.
-func (b *bodies) next(ctx context.Context) ([]byte, error) {
+// next implements source.
+func (b *bodies) next(ctx context.Context) (m outgoing, err error) {
+	m.message = b.template
+	m.message.Body, err = b.nextBody(ctx)
+	m.message.Timestamp = time.Now()
+	return m, err
+}
+
+// warning implements source.
+func (b *bodies) warning() string { return b.suspicion }
+
+// nextBody returns the next body, or io.EOF after the last. The caller may keep the slice.
+func (b *bodies) nextBody(ctx context.Context) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -105,8 +117,8 @@ func (b *bodies) next(ctx context.Context) ([]byte, error) {
 	if b.lines != nil {
 		select {
 		case l := <-b.lines:
-			if b.warning == "" && l.err == nil {
-				b.warning = warningFor(l.text, b.count)
+			if b.suspicion == "" && l.err == nil {
+				b.suspicion = warningFor(l.text, b.count)
 			}
 			return l.text, l.err
 		case <-ctx.Done():
@@ -129,6 +141,8 @@ func warningFor(text []byte, number int64) string {
 	switch {
 	case savedtext.Check(text) != nil:
 		return fmt.Sprintf("message %d is not UTF-8 text, and was published as it is: if it is meant to be text, save the file as UTF-8", number)
+	case bytes.HasPrefix(text, []byte(`{"exchange":`)) && bytes.Contains(text, []byte(`"payload_encoding":`)):
+		return fmt.Sprintf("message %d looks like the output of consume --json, and became a body as it is: to publish the message in it, add --input json", number)
 	case bytes.IndexByte(text, '\r') >= 0:
 		return fmt.Sprintf("message %d has carriage returns in it: if they are line endings, save the file with Unix or Windows line endings", number)
 	}

@@ -27,7 +27,7 @@ func bodiesOf(t *testing.T, stdin string, args ...string) (texts []string, total
 		defer b.close()
 		total = n
 		for {
-			body, err := b.next(context.Background())
+			body, err := b.nextBody(context.Background())
 			if err == io.EOF {
 				return nil
 			}
@@ -103,7 +103,7 @@ func TestReadingLinesStopsOnCancel(t *testing.T) {
 	b.readLines(r)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := b.next(ctx); err != context.Canceled {
+	if _, err := b.nextBody(ctx); err != context.Canceled {
 		t.Fatalf("next returned %v, want context.Canceled", err)
 	}
 	b.close()

@@ -11,8 +11,8 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
-	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // messageView is a printed message, as a script sees it.

@@ -1,11 +1,14 @@
 package amqpcommands
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
@@ -22,6 +25,11 @@ of standard input is one message. A byte-order mark selects the input's encoding
 and trailing blank lines are ignored. By default, messages are persistent, must
 reach a queue, and are confirmed by the broker.
 
+With --input json, the input holds whole messages, as consume --json and peek --json
+print them. Each keeps its properties. In QUEUE it also keeps its exchange and routing
+key. Without a destination, each goes to its own exchange. The command stops at the
+first message that is bad, unroutable or finds its queue full, and says how to go on.
+
 If the broker is lost, the command reconnects to another broker of --url and resends
 the unconfirmed messages. MirrorMQ drops duplicates, which it recognizes by the
 headers x-producer and x-producer-sequence.
@@ -32,16 +40,19 @@ Examples:
    mirrormq publish orders --file order.json --content-type application/json
    mirrormq publish --exchange logs --routing-key app.error --header level:=3 'disk full'
    mirrormq publish reminders --delay 2h 'call back'
+   mirrormq publish orders --input json --file orders.jsonl
    mirrormq publish load --count 100000 --size 1KiB --window 500 --rate 20000`,
 		Flags: amqpFlags(
 			&cli.StringFlag{Name: "exchange", Aliases: []string{"e"}, Usage: "publish to `EXCHANGE` instead of a queue"},
 			&cli.StringFlag{Name: "routing-key", Aliases: []string{"k"}, Usage: "`KEY` to route by"},
 			&cli.BoolFlag{Name: "declare", Usage: "declare the (durable) queue first"},
-			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "the body is the content of `PATH` (- is standard input)"},
+			&cli.StringFlag{Name: "input", Value: "body", Usage: "`FORMAT`: body, or json (whole messages, as consume --json prints them)"},
+			&cli.StringFlag{Name: "file", Aliases: []string{"f"}, Usage: "read the body, or the messages of --input json, from `PATH` (- is standard input)"},
+			&cli.StringFlag{Name: "skip", Usage: "with --input json: leave out the first `N` messages, and further ones as in 100,103,107-110"},
 			&cli.StringFlag{Name: "size", Usage: "generate bodies of `SIZE` (512, 1KiB, 2MiB)"},
-			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "publish the body `N` times, or at most N lines of standard input"},
+			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Usage: "publish the body `N` times, or at most N messages of the input"},
 			&cli.Float64Flag{Name: "rate", Usage: "at most `N` messages a second"},
-			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, Usage: "`NAME=TEXT` or NAME:=JSON, repeatable"},
+			&cli.StringSliceFlag{Name: "header", Aliases: []string{"H"}, Usage: "`NAME=TEXT`, NAME:=JSON or NAME:=JSON:TYPE, repeatable"},
 			&cli.StringFlag{Name: "content-type", Usage: "`TYPE` of the body"},
 			&cli.StringFlag{Name: "content-encoding", Usage: "`ENCODING` of the body"},
 			&cli.StringFlag{Name: "correlation-id", Usage: "`ID` that a reply refers to"},
@@ -49,7 +60,7 @@ Examples:
 			&cli.StringFlag{Name: "message-id", Usage: "`ID` of the message"},
 			&cli.StringFlag{Name: "type", Usage: "`TYPE` of the message"},
 			&cli.StringFlag{Name: "app-id", Usage: "`ID` of the application"},
-			&cli.DurationFlag{Name: "expiration", Usage: "discard a message after it has spent `TIME` in a queue"},
+			&cli.DurationFlag{Name: "expiration", Usage: "discard a message after it has spent `TIME` in a queue; 0 means never"},
 			&cli.DurationFlag{Name: "delay", Usage: "deliver a message after it has waited in its queue for `TIME`"},
 			&cli.StringFlag{Name: "deliver-at", Usage: "deliver the messages at `DATE`, such as 2030-01-31T08:00:00Z"},
 			&cli.StringFlag{Name: "deduplication-key", Usage: "`KEY` by which a queue or an exchange recognizes duplicates"},
@@ -67,7 +78,23 @@ Examples:
 }
 
 func publish(c *cli.Context) error {
-	p, args, err := newPublisher(c)
+	input := cmdline.Keyword(c, "input")
+	ofRecords := input == "json"
+	if err := cmp.Or(cmdline.OneOf("input", input, "body", "json"), cmdline.OnlyIf(c, ofRecords, "--input json", "skip")); err != nil {
+		return err
+	}
+	to, args, err := readDestination(c, ofRecords)
+	if err != nil {
+		return err
+	}
+	p, err := newPublisher(c)
+	if err != nil {
+		return err
+	}
+	if ofRecords {
+		return publishRecords(c, p, to, args)
+	}
+	template, err := readTemplate(c, to)
 	if err != nil {
 		return err
 	}
@@ -76,83 +103,116 @@ func publish(c *cli.Context) error {
 		return err
 	}
 	defer bodies.close()
+	bodies.template = template
+	return p.publishAll(c, to, bodies, total, bodies.typed)
+}
+
+func publishRecords(c *cli.Context, p *publisher, to destination, args []string) error {
+	records, err := newRecords(c, to, args)
+	if err != nil {
+		return err
+	}
+	defer records.close()
+	if err := records.start(c); err != nil {
+		return err
+	}
+	p.ledger = &ledger{to: to, published: slices.Clone(records.skip)}
+	return p.publishAll(c, to, records, 0, ui.IsTerminal(records.input))
+}
+
+// publishAll connects, publishes and reports. total is the number of messages, or 0 if that is unknown. typed says
+// that the user types the input.
+func (p *publisher) publishAll(c *cli.Context, to destination, from source, total int64, typed bool) error {
 	return withClient(c, client.Publishing, func(connected *client.Client) error {
 		if c.Bool("declare") {
-			if p.exchange != "" {
-				return exit.Usagef("--declare declares a queue; it makes no sense with --exchange")
-			}
-			if err := p.declare(c.Context, connected); err != nil {
+			if err := p.declare(c.Context, connected, to.key); err != nil {
 				return err
 			}
-			ui.WarnOfBlanks(c, p.key)
+			ui.WarnOfBlanks(c, to.key)
 		}
-		bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("quiet") && !bodies.typed, ui.MessagesLine(total, &p.settled, &p.sent))
+		bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("quiet") && !typed, ui.MessagesLine(total, &p.settled, &p.sent))
 		started := time.Now()
 		stop := p.watchStalls(c)
-		err := p.run(c.Context, connected, bodies)
+		err := p.run(c.Context, connected, from)
 		stop()
 		bar.Stop()
 		took := time.Since(started)
 		switch {
 		case c.Bool("json"):
-			printing := ui.PrintJSON(c.App.Writer, p.result(took))
-			if err == nil {
-				err = printing
-			}
+			err = cmp.Or(err, ui.PrintJSON(c.App.Writer, p.result(took)))
 		case !c.Bool("quiet"):
 			p.summarize(c.App.ErrWriter, took)
 		}
-		if bodies.warning != "" && p.sent.Load() > 0 {
-			ui.Say(c, "%s", bodies.warning)
+		if warning := from.warning(); warning != "" && p.sent.Load() > 0 {
+			ui.Say(c, "%s", warning)
 		}
 		return err
 	})
 }
 
-// newPublisher reads the flags for the messages' properties and destination. It also returns the
-// remaining arguments, which hold the body.
-func newPublisher(c *cli.Context) (*publisher, []string, error) {
-	args := c.Args().Slice()
+// newPublisher reads the flags that say how to publish.
+func newPublisher(c *cli.Context) (*publisher, error) {
 	p := &publisher{
-		vhost:    c.String("vhost"),
-		exchange: c.String("exchange"), key: c.String("routing-key"),
+		vhost:   c.String("vhost"),
 		confirm: c.Bool("confirm"), window: c.Int("window"), rate: c.Float64("rate"), timeout: c.Duration("timeout"),
 		tell: ui.StatusPrinter(c.App.ErrWriter),
 	}
-	if !c.IsSet("exchange") && !c.IsSet("routing-key") {
-		if len(args) == 0 || args[0] == "" {
-			return nil, nil, exit.Usagef("publish where? name a queue, or --exchange and --routing-key")
-		}
-		p.key, args = args[0], args[1:]
-	}
-	switch ttl, priority := c.Duration("expiration"), c.Uint("priority"); {
+	switch {
 	case p.window < 1:
-		return nil, nil, exit.Usagef("--window %d: must be at least 1", p.window)
+		return nil, exit.Usagef("--window %d: must be at least 1", p.window)
 	case p.timeout < 0:
-		return nil, nil, exit.Usagef("--timeout %v: must not be negative", p.timeout)
+		return nil, exit.Usagef("--timeout %v: must not be negative", p.timeout)
 	case p.rate < 0:
-		return nil, nil, exit.Usagef("--rate %v: must not be negative", p.rate)
-	case ttl < 0:
-		return nil, nil, exit.Usagef("--expiration %v: must not be negative", ttl)
-	case priority > 255:
-		return nil, nil, exit.Usagef("--priority %d: must be from 0 to 255", priority)
+		return nil, exit.Usagef("--rate %v: must not be negative", p.rate)
+	case c.IsSet("count") && c.Int("count") < 1:
+		return nil, exit.Usagef("--count %d: must be at least 1", c.Int("count"))
 	}
-	headers, err := argflags.ParseTable("header", c.StringSlice("header"))
+	return p, nil
+}
+
+// readTemplate reads the flags for the messages' properties.
+func readTemplate(c *cli.Context, to destination) (m client.Message, err error) {
+	switch ttl, priority := c.Duration("expiration"), c.Uint("priority"); {
+	case ttl < 0:
+		return m, exit.Usagef("--expiration %v: must not be negative", ttl)
+	case ttl > 0 && ttl < time.Millisecond:
+		return m, exit.Usagef("--expiration %v: must be at least 1ms", ttl)
+	case priority > 255:
+		return m, exit.Usagef("--priority %d: must be from 0 to 255", priority)
+	}
+	headers, err := headerFlags(c)
 	if err != nil {
-		return nil, nil, err
+		return m, err
 	}
 	at, err := deliveryTime(c)
-	if err != nil {
-		return nil, nil, err
-	}
-	p.template = client.Message{
+	return client.Message{
+		Exchange: to.exchange, RoutingKey: to.key,
 		DeliverAfter: c.Duration("delay"), DeliverAt: at, DeduplicationKey: c.String("deduplication-key"),
 		Headers: headers, ContentType: c.String("content-type"), ContentEncoding: c.String("content-encoding"),
 		CorrelationID: c.String("correlation-id"), ReplyTo: c.String("reply-to"), MessageID: c.String("message-id"),
 		Type: c.String("type"), AppID: c.String("app-id"), Priority: uint8(c.Uint("priority")),
 		TTL: c.Duration("expiration"), Transient: !c.Bool("persistent"), DropUnroutable: !c.Bool("mandatory"),
+	}, err
+}
+
+// headerFlags reads --header. It refuses a header that another flag or the SDK would replace.
+func headerFlags(c *cli.Context) (client.Headers, error) {
+	headers, err := argflags.ParseTable("header", c.StringSlice("header"))
+	if err != nil {
+		return nil, err
 	}
-	return p, args, nil
+	for _, pair := range [][2]string{{"delay", "x-delay"}, {"deliver-at", "x-opt-delivery-time"}, {"deduplication-key", "x-deduplication-header"}} {
+		flag, header := pair[0], pair[1]
+		if _, has := headers[header]; has && c.IsSet(flag) {
+			return nil, exit.Usagef("--%s and --header %s set the same thing: give one of them", flag, header)
+		}
+	}
+	for _, header := range []string{"x-producer", "x-producer-sequence"} {
+		if _, has := headers[header]; has {
+			return nil, exit.Usagef("--header %s: the command sets this header itself; to drop repeated messages, use --deduplication-key", header)
+		}
+	}
+	return headers, nil
 }
 
 // deliveryTime checks --delay and --deliver-at. It returns the time of --deliver-at, or the zero time.

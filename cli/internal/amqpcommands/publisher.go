@@ -1,6 +1,7 @@
 package amqpcommands
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,18 +28,38 @@ const tellReturnsAfter = 500 * time.Millisecond
 // stallTime is how long the confirms may stand still before the command looks for the cause.
 const stallTime = 1500 * time.Millisecond
 
+// source yields the messages to publish.
+type source interface {
+	// next returns the next message, or io.EOF after the last.
+	next(ctx context.Context) (outgoing, error)
+	// warning describes suspicious messages that were published anyway, or is "".
+	warning() string
+}
+
+// outgoing is a message to publish.
+type outgoing struct {
+	message client.Message
+	at      place
+}
+
+// unconfirmed is a message that was handed to the SDK.
+type unconfirmed struct {
+	confirmation client.Confirmation
+	at           place
+}
+
 // publisher sends messages, and limits the number of unconfirmed ones to its window.
 //
 // It uses two goroutines: publisher.run publishes, and publisher.settle waits for the confirms in
 // order. A fatal error in publisher.settle cancels the publishing.
 type publisher struct {
-	vhost         string // the value of --vhost, for hints
-	exchange, key string
-	template      client.Message
-	confirm       bool
-	window        int
-	rate          float64       // messages per second; 0 means no limit
-	timeout       time.Duration // maximum wait for a confirm; 0 means no limit
+	vhost string // the value of --vhost, for hints
+	// ledger is nil unless the messages are records. The goroutine of publisher.settle owns it until that goroutine ends.
+	ledger  *ledger
+	confirm bool
+	window  int
+	rate    float64       // messages per second; 0 means no limit
+	timeout time.Duration // maximum wait for a confirm; 0 means no limit
 
 	sent    atomic.Int64
 	settled atomic.Int64 // acked, nacked or returned
@@ -53,9 +74,9 @@ type publisher struct {
 	tell func(format string, args ...any) // prints a warning while the command runs
 }
 
-// run publishes every body and waits for all confirms. If ctx is cancelled, it still waits briefly
+// run publishes every message and waits for all confirms. If ctx is cancelled, it still waits briefly
 // for the pending confirms.
-func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) error {
+func (p *publisher) run(ctx context.Context, c *client.Client, from source) error {
 	config := client.ProducerConfig{Name: "mirrormq-publish", Window: min(p.window, maxWindow), Timeout: p.timeout}
 	if p.timeout == 0 {
 		config.Timeout = -1
@@ -67,16 +88,10 @@ func (p *publisher) run(ctx context.Context, c *client.Client, bodies *bodies) e
 	// Cancelling stops only the publishing. publisher.settle still waits for the pending confirms.
 	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	pending := make(chan client.Confirmation, config.Window)
+	pending := make(chan unconfirmed, config.Window)
 	settled := make(chan error, 1)
-	go func() {
-		err := p.settle(ctx, pending)
-		if err != nil {
-			cancel(err)
-		}
-		settled <- err
-	}()
-	sendErr := p.send(sending, producer, bodies, pending)
+	go func() { settled <- p.settle(ctx, pending, cancel) }()
+	sendErr := p.send(sending, producer, from, pending)
 	close(pending)
 	return p.outcome(<-settled, sendErr)
 }
@@ -112,27 +127,27 @@ func (p *publisher) watchStalls(c *cli.Context) (stop func()) {
 }
 
 // declare declares the queue. The SDK would try forever, so the publisher's timeout applies.
-func (p *publisher) declare(ctx context.Context, c *client.Client) error {
+func (p *publisher) declare(ctx context.Context, c *client.Client, queue string) error {
 	if p.timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, p.timeout)
 		defer cancel()
 	}
-	err := c.Declare(ctx, client.Queue{Name: p.key})
+	err := c.Declare(ctx, client.Queue{Name: queue})
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return exit.Guessf(exit.Timeout, "see mirrormq status", "queue %q was not declared within %v", p.key, p.timeout)
+		return exit.Guessf(exit.Timeout, "see mirrormq status", "queue %q was not declared within %v", queue, p.timeout)
 	}
 	return err
 }
 
-// send publishes until there are no more bodies.
-func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies *bodies, pending chan<- client.Confirmation) error {
+// send publishes until there are no more messages.
+func (p *publisher) send(ctx context.Context, producer *client.Producer, from source, pending chan<- unconfirmed) error {
 	limit := rate.NewLimiter(rate.Inf, 1)
 	if p.rate > 0 {
 		limit = rate.NewLimiter(rate.Limit(p.rate), max(1, int(p.rate/100)))
 	}
 	for {
-		body, err := bodies.next(ctx)
+		m, err := from.next(ctx)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -142,45 +157,67 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, bodies 
 		if err := limit.Wait(ctx); err != nil {
 			return err
 		}
-		m := p.template
-		m.Exchange, m.RoutingKey, m.Body, m.Timestamp = p.exchange, p.key, body, time.Now()
-		confirmation, err := producer.PublishAsync(ctx, m)
+		confirmation, err := producer.PublishAsync(ctx, m.message)
 		if err != nil {
-			return err
+			return m.at.explain(err)
 		}
 		p.sent.Add(1)
-		select {
-		case pending <- confirmation:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+		pending <- unconfirmed{confirmation, m.at}
 	}
 }
 
 // settle waits for the confirm of each message, in the order in which the messages were sent. A nacked
 // or returned message is only counted here; publisher.outcome later turns the counts into an error.
-func (p *publisher) settle(ctx context.Context, pending <-chan client.Confirmation) error {
+// Any other error stops the sending, and so does any record that fails. settle always reads pending to its end.
+func (p *publisher) settle(ctx context.Context, pending <-chan unconfirmed, stopSending context.CancelCauseFunc) (fatal error) {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeTimeout, cancel) })()
-	for confirmation := range pending {
-		err := confirmation.Wait(waiting)
-		var returned *client.UnroutableError
-		switch {
-		case err == nil:
-		case errors.As(err, &returned):
-			p.returned(returned)
-		case errors.Is(err, client.ErrTimeout):
-			return exit.Guessf(exit.Timeout, "the broker is overloaded, blocked by an alarm, or has lost its majority: see mirrormq status",
-				"no confirm for %v", p.timeout)
-		case errors.Is(err, client.ErrNacked):
-			p.nacked.Add(1)
-		default:
-			return err
+	for m := range pending {
+		if fatal != nil {
+			continue
 		}
-		p.settled.Add(1)
+		err := m.confirmation.Wait(waiting)
+		failure := p.count(err)
+		switch {
+		case p.ledger == nil && failure != nil:
+			fatal = failure
+			stopSending(failure)
+		case p.ledger == nil:
+		case err == nil:
+			p.ledger.published.add(span{m.at.number, m.at.number})
+		default:
+			p.ledger.fail(m.at, cmp.Or(failure, p.withReturnHint(err)))
+			stopSending(err)
+		}
 	}
+	return fatal
+}
+
+// count counts a message that was confirmed, nacked or returned. It returns an error for any other result.
+func (p *publisher) count(result error) error {
+	switch returned, isReturned := errors.AsType[*client.UnroutableError](result); {
+	case result == nil:
+	case isReturned:
+		p.returned(returned)
+	case errors.Is(result, client.ErrTimeout):
+		return exit.Guessf(exit.Timeout, "the broker is overloaded, blocked by an alarm, or has lost its majority: see mirrormq status",
+			"no confirm for %v", p.timeout)
+	case errors.Is(result, client.ErrNacked):
+		p.nacked.Add(1)
+	default:
+		return result
+	}
+	p.settled.Add(1)
 	return nil
+}
+
+// withReturnHint gives the error of a returned message its exit code and hint. Other errors stay as they are.
+func (p *publisher) withReturnHint(err error) error {
+	if _, isReturned := errors.AsType[*client.UnroutableError](err); isReturned {
+		return exit.Errorf(exit.Undelivered, p.unroutableHint(), "%w", err)
+	}
+	return err
 }
 
 // returned counts a returned message. If messages keep coming back for longer than
@@ -211,6 +248,9 @@ func (p *publisher) unroutableHint() string {
 // outcome returns the most informative error. The order is: a failure while waiting for confirms,
 // returned messages, a failure to send, nacked messages.
 func (p *publisher) outcome(settling, sending error) error {
+	if p.ledger != nil {
+		return p.ledger.outcome(p.acked(), sending)
+	}
 	tell := func(err error) error {
 		f := *exit.Classify(err)
 		if p.confirm && p.sent.Load() > 0 {

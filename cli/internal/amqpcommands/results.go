@@ -1,6 +1,10 @@
 package amqpcommands
 
-import "github.com/urfave/cli/v2"
+import (
+	"encoding/json"
+
+	"github.com/urfave/cli/v2"
+)
 
 // jsonFlag returns the --json flag of commands that change something. With this flag, a command
 // prints only its result to standard output, using the field names of the HTTP API.
@@ -25,12 +29,13 @@ type exchangeResult struct {
 
 // bindingResult is a binding that was made, or removed.
 type bindingResult struct {
-	Source          string         `json:"source"`
-	Vhost           string         `json:"vhost"`
-	Destination     string         `json:"destination"`
-	DestinationType string         `json:"destination_type"`
-	RoutingKey      string         `json:"routing_key"`
-	Arguments       map[string]any `json:"arguments"`
+	Source          string          `json:"source"`
+	Vhost           string          `json:"vhost"`
+	Destination     string          `json:"destination"`
+	DestinationType string          `json:"destination_type"`
+	RoutingKey      string          `json:"routing_key"`
+	Arguments       json.RawMessage `json:"arguments"`
+	ArgumentTypes   json.RawMessage `json:"argument_types,omitempty"`
 }
 
 // dropResult is a queue that was purged or deleted, with the number of dropped messages.

@@ -12,10 +12,11 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 func argFlag(of string) cli.Flag {
-	return &cli.StringSliceFlag{Name: "arg", Usage: of + " argument `NAME=TEXT` or NAME:=JSON, repeatable"}
+	return &cli.StringSliceFlag{Name: "arg", Usage: of + " argument `NAME=TEXT`, NAME:=JSON or NAME:=JSON:TYPE, repeatable"}
 }
 
 // declareFlags returns all flags of a command that declares a queue or an exchange.
@@ -178,11 +179,9 @@ func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
 		if err := call(s.Channel, args[1], c.String("routing-key"), args[0], false, table); err != nil {
 			return err
 		}
-		if table == nil {
-			table = amqp091.Table{}
-		}
+		arguments, types := amqpjson.API.AppendValue(nil, table), amqpjson.API.AppendTypes(nil, table)
 		ui.WarnOfBlanks(c, c.String("routing-key"))
-		return ui.Report(c, bindingResult{args[0], s.vhost, args[1], kind, c.String("routing-key"), table},
+		return ui.Report(c, bindingResult{args[0], s.vhost, args[1], kind, c.String("routing-key"), arguments, types},
 			"%s %q %s exchange %q, routing key %q", kind, args[1], verb, args[0], c.String("routing-key"))
 	})
 }

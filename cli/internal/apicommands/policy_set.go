@@ -88,7 +88,7 @@ func wantedPolicy(c *cli.Context) (p policy, err error) {
 	if err := checkObjects(definition, p.ApplyTo); err != nil {
 		return p, err
 	}
-	p.Definition, err = json.Marshal(definition)
+	p.Definition, err = argflags.PolicyJSON(definition)
 	return p, err
 }
 

@@ -1,12 +1,14 @@
 package argflags
 
 import (
+	"bytes"
 	"encoding/json"
 	"strings"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
@@ -14,8 +16,7 @@ import (
 const MaxName = 255
 
 // ParseTable reads --header and --arg flags: name=text is a string, name:=JSON is a number, a
-// boolean, null, an array or an object. Whole numbers become int64; brokers ignore the width when
-// they compare integers.
+// boolean, null, an array or an object. A type of package amqpjson may follow, as in name:=5:int32.
 func ParseTable(flag string, pairs []string) (amqp091.Table, error) {
 	if len(pairs) == 0 {
 		return nil, nil
@@ -39,13 +40,41 @@ func ParseTable(flag string, pairs []string) (amqp091.Table, error) {
 			t[name] = value
 			continue
 		}
-		d := json.NewDecoder(strings.NewReader(value))
-		d.UseNumber()
-		var v any
-		if err := d.Decode(&v); err != nil || !json.Valid([]byte(value)) {
+		plain, types, isValid := cutTypes(value)
+		if !isValid {
 			return nil, exit.Usagef("--%s %q: %q is not JSON; for text write %s=%s", flag, pair, value, name, value)
 		}
-		t[name] = tables.Field[amqp091.Table](v)
+		v, err := amqpjson.Parse(plain, types)
+		if err != nil {
+			return nil, exit.Usagef("--%s %q: %w", flag, pair, err)
+		}
+		t[name] = tables.FieldForClient(v)
 	}
 	return t, nil
+}
+
+// cutTypes splits JSON or JSON:TYPE. The type is a word, or JSON for the members of an array or an object.
+func cutTypes(text string) (plain, types json.RawMessage, ok bool) {
+	d := json.NewDecoder(strings.NewReader(text))
+	if err := d.Decode(&plain); err != nil {
+		return nil, nil, false
+	}
+	rest, hasType := strings.CutPrefix(strings.TrimSpace(text[d.InputOffset():]), ":")
+	switch {
+	case !hasType:
+		return plain, nil, rest == ""
+	case json.Valid([]byte(rest)):
+		return plain, json.RawMessage(rest), true
+	}
+	return plain, amqpjson.Commands.AppendValue(nil, rest), true
+}
+
+// PolicyJSON returns a policy's definition as the HTTP API takes it. It refuses types, which that API would drop.
+func PolicyJSON(definition amqp091.Table) (json.RawMessage, error) {
+	plain := amqpjson.API.AppendValue(nil, definition)
+	stored, err := amqpjson.ParseTable(plain, nil)
+	if err != nil || !bytes.Equal(amqpjson.API.AppendTypes(nil, stored), amqpjson.API.AppendTypes(nil, definition)) {
+		return nil, exit.Usagef("--arg: a policy's values are plain JSON, so leave out the type")
+	}
+	return plain, nil
 }

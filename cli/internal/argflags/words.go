@@ -1,7 +1,6 @@
 package argflags
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // ParseObject reads a JSON object as a table. The second result is false if the text is no object.
@@ -55,8 +55,7 @@ func argWords(table amqp091.Table) (words []string) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		text, isText := table[name].(string)
 		if !isText {
-			encoded, _ := json.Marshal(table[name]) // The value came from JSON.
-			name, text = name+":", string(encoded)
+			name, text = name+":", string(amqpjson.API.AppendValue(nil, table[name]))
 		}
 		words = append(words, flagWords("arg", name+"="+text)...)
 	}

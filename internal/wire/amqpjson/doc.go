@@ -9,7 +9,7 @@
 // Tags inside the values would need no second part. But every script would have to look through them, RabbitMQ
 // couldn't import our definitions, and a user's table could be mistaken for a tag.
 //
-// Tools such as jq turn every number into a double. Where that would lose something, the type repeats the exact
+// Tools such as jq turn every number into a double. If that would lose something, the type repeats the exact
 // number after a space. The repeated number applies only as long as nobody has changed the value.
 //
 // The manual describes the format for users, in docs/reference/message-files.md.

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // declareHandlers serves the changes of queues, exchanges and bindings.
@@ -201,8 +200,7 @@ func (s *declareHandlers) unbind(w http.ResponseWriter, r *http.Request, e ends)
 	if !ok {
 		return
 	}
-	table := tables.Convert[amqp.Table](b.Arguments)
-	if s.asClient(w, r, e.vhost, func(c *inprocess.Client) error { return c.Unbind(e.binding(b.RoutingKey, table)) }) {
+	if s.asClient(w, r, e.vhost, func(c *inprocess.Client) error { return c.Unbind(e.binding(b.RoutingKey, b.Arguments)) }) {
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

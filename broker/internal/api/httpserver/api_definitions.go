@@ -2,8 +2,10 @@ package httpserver
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"mime/multipart"
 	"net/http"
 	"strings"
@@ -14,6 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // definitionHandlers serves the export and import of definitions.
@@ -78,31 +82,50 @@ type vhostDefinition struct {
 	Metadata *vhostRequest `json:"metadata,omitempty"`
 }
 
+// definedArguments holds an object's arguments in the encoding of package amqpjson. RabbitMQ ignores the types.
+type definedArguments struct {
+	Arguments json.RawMessage `json:"arguments"`
+	Types     json.RawMessage `json:"argument_types,omitempty"`
+}
+
+func defineArguments(table amqp.Table) definedArguments {
+	return definedArguments{amqpjson.API.AppendValue(nil, table), amqpjson.API.AppendTypes(nil, table)}
+}
+
+// table returns the arguments, or says why they are invalid.
+func (a *definedArguments) table() (_ amqp.Table, problem string) {
+	table, err := parseArguments(a.Arguments, a.Types)
+	if err != nil {
+		return nil, err.Error()
+	}
+	return table, ""
+}
+
 type queueDefinition struct {
-	Name       string    `json:"name"`
-	Vhost      string    `json:"vhost,omitempty"`
-	Durable    *bool     `json:"durable"`
-	AutoDelete bool      `json:"auto_delete"`
-	Arguments  arguments `json:"arguments"`
+	Name       string `json:"name"`
+	Vhost      string `json:"vhost,omitempty"`
+	Durable    *bool  `json:"durable"`
+	AutoDelete bool   `json:"auto_delete"`
+	definedArguments
 }
 
 type exchangeDefinition struct {
-	Name       string    `json:"name"`
-	Vhost      string    `json:"vhost,omitempty"`
-	Type       string    `json:"type"`
-	Durable    *bool     `json:"durable"`
-	AutoDelete bool      `json:"auto_delete"`
-	Internal   bool      `json:"internal"`
-	Arguments  arguments `json:"arguments"`
+	Name       string `json:"name"`
+	Vhost      string `json:"vhost,omitempty"`
+	Type       string `json:"type"`
+	Durable    *bool  `json:"durable"`
+	AutoDelete bool   `json:"auto_delete"`
+	Internal   bool   `json:"internal"`
+	definedArguments
 }
 
 type bindingDefinition struct {
-	Source          string    `json:"source"`
-	Vhost           string    `json:"vhost,omitempty"`
-	Destination     string    `json:"destination"`
-	DestinationType string    `json:"destination_type"`
-	RoutingKey      string    `json:"routing_key"`
-	Arguments       arguments `json:"arguments"`
+	Source          string `json:"source"`
+	Vhost           string `json:"vhost,omitempty"`
+	Destination     string `json:"destination"`
+	DestinationType string `json:"destination_type"`
+	RoutingKey      string `json:"routing_key"`
+	definedArguments
 }
 
 // export writes the definitions of the cluster, or of one vhost. The export of one vhost omits the
@@ -128,13 +151,14 @@ func (s *definitionHandlers) export(w http.ResponseWriter, r *http.Request, args
 	kept := make(map[apitypes.QueueName]bool)
 	for _, q := range queues {
 		kept[q.Key()] = true
-		table := jsonTable(q.Arguments)
+		table := amqp.Table{}
+		maps.Copy(table, q.Arguments)
 		table["x-queue-type"] = q.Type // The vhost's default queue type may have changed since the queue was declared.
-		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, table})
+		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, defineArguments(table)})
 	}
 	for _, x := range s.exchangeAPI.sortedExchanges(func(x *apitypes.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
 		d.Exchanges = append(d.Exchanges, exchangeDefinition{
-			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, jsonTable(x.Arguments),
+			x.Name, named(x.Vhost), x.Type, &x.Durable, x.AutoDelete, x.Internal, defineArguments(x.Arguments),
 		})
 	}
 	for _, p := range read(s.topology, (*topology.State).Policies) {
@@ -152,8 +176,9 @@ func (s *definitionHandlers) export(w http.ResponseWriter, r *http.Request, args
 	base.Sort(bindings, compareExported)
 	for _, b := range bindings {
 		if in(b.Vhost) && b.Source != "" && (b.ToExchange() || kept[apitypes.QueueName{Vhost: b.Vhost, Name: b.Destination}]) {
-			v := newBindingView(&b)
-			d.Bindings = append(d.Bindings, bindingDefinition{v.Source, named(v.Vhost), v.Destination, v.DestinationType, v.RoutingKey, v.Arguments})
+			d.Bindings = append(d.Bindings, bindingDefinition{
+				b.Source, named(b.Vhost), b.Destination, b.DestinationType, amqpjson.Escape(b.RoutingKey), defineArguments(b.Arguments),
+			})
 		}
 	}
 	writeJSON(w, d)

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // messageHandlers serves the publishing and getting of single messages.
@@ -118,16 +119,22 @@ func (s *messageHandlers) publish(w http.ResponseWriter, r *http.Request, args [
 // route lists the queues that a message would reach, without publishing it.
 func (s *messageHandlers) route(w http.ResponseWriter, r *http.Request, args []string) {
 	var asked struct {
-		RoutingKey string    `json:"routing_key"`
-		Headers    arguments `json:"headers"`
+		RoutingKey string          `json:"routing_key"`
+		Headers    json.RawMessage `json:"headers"`
+		Types      json.RawMessage `json:"header_types"`
 	}
 	if !decode(w, r, &asked) {
+		return
+	}
+	headers, err := parseArguments(asked.Headers, asked.Types)
+	if err != nil {
+		badRequest(w, err.Error())
 		return
 	}
 	if _, ok := s.exchangeAPI.shownExchange(w, r, args); !ok {
 		return
 	}
-	queues, err := s.source.Route(args[0], exchangeIn(args[1]), asked.RoutingKey, asked.Headers)
+	queues, err := s.source.Route(args[0], exchangeIn(args[1]), amqpjson.Unescape(asked.RoutingKey), headers)
 	if err != nil {
 		badRequest(w, err.Error())
 		return

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/tables"
 )
 
 // policyHandlers serves policies and operator policies.
@@ -124,7 +123,7 @@ func (p *policyRequest) policy() (wanted policies.Policy, problem string) {
 	case priority != float64(int64(priority)):
 		return wanted, invalid("priority should be an integer, actually was " + string(marshal(p.Priority)))
 	}
-	wanted = policies.Policy{Pattern: text, Definition: tables.Convert[amqp.Table](*p.Definition), Priority: int64(priority), ApplyTo: "all"}
+	wanted = policies.Policy{Pattern: text, Definition: amqp.Table(*p.Definition), Priority: int64(priority), ApplyTo: "all"}
 	if p.ApplyTo != nil {
 		wanted.ApplyTo = *p.ApplyTo
 	}

@@ -1,10 +1,9 @@
 package httpserver
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -12,7 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/tables"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // As in RabbitMQ, some HTTP requests run over a connection of the requesting user:
@@ -102,15 +101,19 @@ type arguments amqp.Table
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (a *arguments) UnmarshalJSON(text []byte) error {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.UseNumber()
-	var table map[string]any
-	if err := decoder.Decode(&table); err != nil {
-		if string(text) == "[]" { // PHP and Erlang print an empty table as [].
-			return nil
-		}
-		return errors.New("arguments, headers and definitions: want an object")
+	table, err := parseArguments(text, nil)
+	*a = arguments(table)
+	return err
+}
+
+// parseArguments reads a table with its types, which may be empty. The table is nil only after an error.
+func parseArguments(text, types []byte) (amqp.Table, error) {
+	table, err := amqpjson.ParseTable(text, types)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("arguments, headers and definitions: %w", err)
+	case table == nil:
+		return amqp.Table{}, nil
 	}
-	*a = arguments(tables.Convert[amqp.Table](table))
-	return nil
+	return table, nil
 }

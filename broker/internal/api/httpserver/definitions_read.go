@@ -14,8 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/tables"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // MaxDefinitions is the maximum size of a definitions file, in bytes.
@@ -257,24 +256,33 @@ func (r *definitionsReader) readObjects() {
 		if x.Type == "x-delayed-exchange" { // Some releases of LavinMQ export the type under this name.
 			x.Type = topology.DelayedKind
 		}
-		define(&r.Exchanges, at, topology.Exchange{
-			Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: tables.Convert[amqp.Table](x.Arguments),
-		})
-		return ""
+		table, problem := x.table()
+		if problem == "" {
+			define(&r.Exchanges, at, topology.Exchange{
+				Vhost: at.Vhost, Name: at.Name, Kind: x.Type, Durable: x.Durable == nil || *x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: table,
+			})
+		}
+		return problem
 	})
 	eachDefined(r, "queues", func(q *queueDefinition, at definitions.Position) string {
-		define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: tables.Convert[amqp.Table](q.Arguments)})
-		return ""
+		table, problem := q.table()
+		if problem == "" {
+			define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: table})
+		}
+		return problem
 	})
 	eachDefined(r, "bindings", func(b *bindingDefinition, at definitions.Position) string {
 		if b.DestinationType != "queue" && b.DestinationType != "exchange" {
 			return fmt.Sprintf("destination_type: want queue or exchange, not %q", b.DestinationType)
 		}
-		define(&r.Bindings, at, topology.Binding{
-			Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
-			RoutingKey: b.RoutingKey, Arguments: tables.Convert[amqp.Table](b.Arguments),
-		})
-		return ""
+		table, problem := b.table()
+		if problem == "" {
+			define(&r.Bindings, at, topology.Binding{
+				Vhost: at.Vhost, Source: b.Source, Destination: at.Name, ToExchange: b.DestinationType == "exchange",
+				RoutingKey: amqpjson.Unescape(b.RoutingKey), Arguments: table,
+			})
+		}
+		return problem
 	})
 }
 

@@ -1,12 +1,15 @@
 package httpserver
 
 import (
+	"encoding/json"
 	"fmt"
-	"math"
 	"reflect"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // maxValueDepth limits the nesting of tables. The AMQP decoder's limit is lower.
@@ -35,12 +38,8 @@ func jsonValue(v any, depth int) any {
 		return printable(v)
 	case []byte:
 		return printable(string(v))
-	case float32:
-		return jsonFloat(float64(v))
-	case float64:
-		return jsonFloat(v)
-	case time.Time:
-		return v.Unix()
+	case float32, float64, amqp.Decimal, time.Time:
+		return json.RawMessage(amqpjson.API.AppendValue(nil, v))
 	}
 	// Tables and arrays have named types from the package that decoded them, so use reflection.
 	switch r := reflect.ValueOf(v); r.Kind() {
@@ -59,13 +58,6 @@ func jsonValue(v any, depth int) any {
 	default:
 		return fmt.Sprint(v)
 	}
-}
-
-func jsonFloat(f float64) any {
-	if math.IsNaN(f) || math.IsInf(f, 0) {
-		return fmt.Sprint(f)
-	}
-	return f
 }
 
 func printable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

@@ -2,7 +2,6 @@ package eventexchange
 
 import (
 	"cmp"
-	"encoding/json"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
@@ -11,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
-	"github.com/mirrormq/mirrormq/internal/wire/tables"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // usualSize is about the size of an event, in bytes.
@@ -118,11 +117,8 @@ func parameterHeaders(p parameters.Parameter) amqp.Table {
 	if !links.IsComponent(p.Component) {
 		return headers
 	}
-	var value any
-	decoder := json.NewDecoder(strings.NewReader(links.HideSecrets(p)))
-	decoder.UseNumber()
-	if decoder.Decode(&value) == nil {
-		headers["value"] = tables.Field[amqp.Table](value)
+	if value, err := amqpjson.Parse([]byte(links.HideSecrets(p)), nil); err == nil {
+		headers["value"] = value
 	}
 	return headers
 }

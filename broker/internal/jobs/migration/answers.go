@@ -6,8 +6,6 @@ import (
 	"sync"
 	"time"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
-
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/answers"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
@@ -128,7 +126,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 		if c := catalogs[x.Vhost]; c != nil {
 			c.AddExchange(answers.Exchange{
 				Name: x.Name, Kind: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal,
-				Arguments: tables.Convert[amqp091.Table](x.Arguments),
+				Arguments: tables.ForClient(x.Arguments),
 			})
 		}
 	}
@@ -138,7 +136,7 @@ func readCatalogs(ctx context.Context, s *session, client *oldbroker.Client) (ma
 			if oldbroker.IsRabbitMQ(s.oldBroker, 1, 0) {
 				copier.RestoreVoids(b.Arguments)
 			}
-			c.AddBinding(b.Destination, b.Source, b.RoutingKey, tables.Convert[amqp091.Table](b.Arguments))
+			c.AddBinding(b.Destination, b.Source, b.RoutingKey, tables.ForClient(b.Arguments))
 		}
 	}
 	return catalogs, err

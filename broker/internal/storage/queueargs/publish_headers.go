@@ -40,6 +40,8 @@ type PublishOptions struct {
 	// HasLimitHeader is set if the publish has entry.WithinLimitsHeader, which the broker must remove.
 	HasLimitHeader bool
 	LimitRule      queue.LimitRule
+	// IsReload is set if the publish has entry.ReloadHeader, which the broker must apply and remove.
+	IsReload bool
 	// Restored is set for a message that was in the queue's counterpart at another broker.
 	Restored *Restored
 }
@@ -76,6 +78,8 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOption
 			o.Rewrites = true
 		case delayKey, deliveryTimeKey:
 			o.MayDelay = true
+		case entry.ReloadHeader:
+			o.IsReload = true
 		case entry.WithinLimitsHeader:
 			if err := k.parseLimitHeader(field, o); err != nil {
 				return err

@@ -143,7 +143,7 @@ func (k *Reader) Table(key string) amqp091.Table {
 	if hasLongName(inner.Object) {
 		k.Fail("%s has a name of more than %d bytes", key, pumps.MaxName)
 	}
-	return tables.Convert[amqp091.Table](inner.Object)
+	return tables.ForClient(inner.Object)
 }
 
 // hasLongName reports whether decoded JSON has a name, at any depth, that is too long for an AMQP table.

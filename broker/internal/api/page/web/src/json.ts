@@ -38,13 +38,13 @@ export const isTable = (v: unknown): v is Record<string, unknown> =>
   typeof v === "object" && v !== null && !Array.isArray(v) && !(v instanceof Exact);
 
 /** tables lists the fields of the API that hold AMQP tables. */
-const tables = ["arguments", "definition", "effective_policy_definition", "headers"];
+const tables = ["arguments", "definition", "effective_policy_definition", "headers", "properties"];
 for (const end of ["src-queue", "src-consumer", "dest-queue"]) tables.push(`${end}-args`);
 
-/** parse is JSON.parse, except that large integers in AMQP tables become Exact. */
+/** parse is JSON.parse, except that numbers in AMQP tables become Exact if they are large, or written like 1.50. */
 export function parse(text: string): unknown {
   const rounded = JSON.parse(text);
-  if (!/[:,[]\s*-?\d{16}/.test(text)) return rounded;
+  if (!/[:,[]\s*-?(\d{16}|\d+\.\d*0\b)/.test(text)) return rounded;
   // A second parse reads every number as text. Not all browsers give a reviver the source text.
   const quote = (token: string) => (token[0] === '"' ? token : `"${token}"`);
   const written = JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, quote));

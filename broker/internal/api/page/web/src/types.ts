@@ -251,6 +251,7 @@ export interface Message {
   exchange: string;
   routing_key: string;
   properties: Table & { headers?: Table };
+  property_types?: { headers?: Table }; // of the values whose JSON doesn't tell them
   payload_bytes: number;
   payload: string;
   payload_encoding: "string" | "base64";

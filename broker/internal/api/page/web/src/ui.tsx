@@ -1,7 +1,7 @@
 // Small parts that show data.
 import type { ComponentChildren } from "preact";
 import { useId } from "preact/hooks";
-import { clock, value } from "./format";
+import { clock, moment, value } from "./format";
 import { isTable } from "./json";
 import type { Poll } from "./poll";
 import { link } from "./route";
@@ -89,7 +89,16 @@ export function List({ items }: { items: [name: string, value: ComponentChildren
 }
 
 /** Arguments shows an AMQP table. */
-export function Arguments({ table, none = "none" }: { table: Fields | undefined; none?: string }) {
+export function Arguments({
+  table,
+  types,
+  none = "none",
+}: {
+  table: Fields | undefined;
+  types?: unknown;
+  none?: string;
+}) {
+  const typeOf = (name: string) => (isTable(types) && Object.hasOwn(types, name) ? types[name] : undefined);
   const fields = Object.entries(table ?? {});
   if (fields.length === 0) return <span class="muted">{none}</span>;
   return (
@@ -97,12 +106,23 @@ export function Arguments({ table, none = "none" }: { table: Fields | undefined;
       {fields.map(([name, v]) => (
         <li key={name}>
           <span class="muted">{name}</span>{" "}
-          {isTable(v) ? <Arguments table={v} none="empty" /> : <code>{value(v)}</code>}
+          {isTable(v) ? <Arguments table={v} types={typeOf(name)} none="empty" /> : <code>{value(v)}</code>}
+          <Type of={v} type={typeOf(name)} />
         </li>
       ))}
     </ul>
   );
 }
+
+/** Type names a value's type where JSON doesn't tell it, and shows the date of a timestamp. */
+function Type({ of, type }: { of: unknown; type: unknown }) {
+  if (typeof type !== "string") return null;
+  const [name] = type.split(" "); // The exact number may follow.
+  const isDate = name === "timestamp" && typeof of === "number" && of >= 0 && of < year10000;
+  return <span class="muted"> {isDate ? `timestamp, ${moment(of * 1000)}` : name}</span>;
+}
+
+const year10000 = 253_402_300_800; // in seconds since 1970
 
 export function Section({
   title,

@@ -2,11 +2,14 @@
 import { type ComponentChildren, Fragment, type VNode } from "preact";
 
 const controls = /(?![\t\n\r])[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu;
+// The API sends a byte that is not UTF-8 as one of these characters, whose last two hexadecimal digits are the byte.
+const standIns = /[\u{10fe80}-\u{10feff}]/gu;
 
 function visible(children: ComponentChildren): ComponentChildren {
   if (Array.isArray(children)) return children.map(visible);
   if (typeof children !== "string") return children;
-  return children.replace(controls, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const text = children.replace(standIns, (c) => `\\x${c.codePointAt(0)?.toString(16).slice(-2)}`);
+  return text.replace(controls, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 /** showControls escapes them in an element's text. A whole body stays as it is, because people copy it. */

@@ -55,6 +55,11 @@ test("values are checked against their setting", () => {
   }
 });
 
+test("a decimal and a double keep their digits", () => {
+  const text = '{"properties":{"headers":{"price":1.50,"ratio":1.0,"zero":-0.0}}}';
+  assert.equal(stringify(parse(text)), text);
+});
+
 test("a table that is not edited comes back unchanged", () => {
   const table = [
     '{"x-max-length":9223372036854775807,"x-message-ttl":0,"x-dead-letter-exchange":"","":"a\\nb",',

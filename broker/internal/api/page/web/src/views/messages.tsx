@@ -342,7 +342,7 @@ function Row({
               ["Due", !!m.due_at && moment(m.due_at)],
               ["Requeued", m.delivery_count > 0 && plural(m.delivery_count, "time")],
               ["Properties", <Arguments key="p" table={properties} />],
-              ["Headers", <Arguments key="h" table={others} />],
+              ["Headers", <Arguments key="h" table={others} types={m.property_types?.headers} />],
               ["Deaths", Array.isArray(deaths) && <Deaths list={deaths} />],
             ]}
           />

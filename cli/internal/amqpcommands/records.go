@@ -1,0 +1,181 @@
+package amqpcommands
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
+)
+
+// recordFlags are the flags that --input json refuses, because each record has its own body and properties.
+var recordFlags = []string{
+	"size", "content-type", "content-encoding", "correlation-id", "reply-to", "message-id", "type", "app-id",
+	"expiration", "delay", "deliver-at", "deduplication-key", "priority", "persistent", "confirm",
+}
+
+// records yields the messages of --input json, which are in the format of consume --json.
+type records struct {
+	to             destination
+	headers        amqp091.Table // are set in each message
+	dropUnroutable bool
+	skip           numberSet
+	limit          int64 // the value of --count; 0 means no limit
+	input          io.Reader
+	file           io.Closer // nil for standard input
+
+	// The broker's capabilities. Without the first, a queue can't be given a message with another routing key.
+	reloads, keepsLimits bool
+
+	read    <-chan record
+	stop    context.CancelFunc
+	count   int64
+	expired int64 // the number of messages that can't wait in a queue
+}
+
+// record is a message of the input, or the error that ends the input.
+type record struct {
+	message amqpjson.Message
+	at      place
+	err     error
+}
+
+// newRecords reads the flags and opens the input. The arguments are those after the queue.
+func newRecords(c *cli.Context, to destination, args []string) (r *records, err error) {
+	if len(args) > 0 {
+		return nil, exit.Usagef("--input json takes no body %q: give the messages with --file, or on standard input", args[0])
+	}
+	if err := cmdline.Excludes(c, "input", recordFlags...); err != nil {
+		return nil, exit.Errorf(exit.Usage, "each message has its own body and properties: change them with jq", "%w", err)
+	}
+	r = &records{to: to, dropUnroutable: !c.Bool("mandatory"), limit: int64(c.Int("count")), input: c.App.Reader, stop: func() {}}
+	if r.headers, err = headerFlags(c); err != nil {
+		return nil, err
+	}
+	if c.IsSet("skip") {
+		if r.skip, err = parseSkip(c.String("skip")); err != nil {
+			return nil, err
+		}
+	}
+	if path := c.String("file"); c.IsSet("file") && path != "-" {
+		file, err := files.OpenNamed("--file", path)
+		if err != nil {
+			return nil, err
+		}
+		r.input, r.file = file, file
+	} else if ui.IsTerminal(r.input) {
+		ui.Say(c, "type each message as JSON; Ctrl-D ends the input")
+	}
+	return r, nil
+}
+
+// start asks the broker for its capabilities, and begins to read. As in bodies.readLines, the goroutine may outlive
+// records.close, until more input arrives.
+func (r *records) start(c *cli.Context) error {
+	s, err := connect(c)
+	if err != nil {
+		return err
+	}
+	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
+	r.reloads, r.keepsLimits = capabilities[entry.ReloadCapability] == true, capabilities[entry.WithinLimitsCapability] == true
+	s.close()
+
+	ctx, stop := context.WithCancel(c.Context)
+	read := make(chan record)
+	r.read, r.stop = read, stop
+	go func() {
+		reader := amqpjson.NewReader(savedtext.NewReader(r.input))
+		for number := int64(1); ; number++ {
+			var next record
+			if !r.skip.has(number) {
+				next.message, next.err = reader.Next()
+			} else if next.err = reader.Skip(); next.err == nil {
+				continue
+			}
+			next.at = place{number, reader.Line()}
+			select {
+			case read <- next:
+			case <-ctx.Done():
+				return
+			}
+			if next.err != nil {
+				return
+			}
+		}
+	}()
+	return nil
+}
+
+func (r *records) close() {
+	r.stop()
+	if r.file != nil {
+		_ = r.file.Close() // The file was only read.
+	}
+}
+
+// next implements source.
+func (r *records) next(ctx context.Context) (outgoing, error) {
+	if r.limit > 0 && r.count == r.limit {
+		return outgoing{}, io.EOF
+	}
+	select {
+	case <-ctx.Done():
+		return outgoing{}, context.Cause(ctx)
+	case next := <-r.read:
+		if errors.Is(next.err, io.EOF) {
+			return outgoing{}, io.EOF
+		}
+		if next.err != nil {
+			return outgoing{}, exit.Errorf(exit.Usage, "correct the input", "%w", next.err)
+		}
+		r.count++
+		m, err := r.address(&next.message)
+		return outgoing{m, next.at}, next.at.explain(err)
+	}
+}
+
+// address returns the publish that puts a record where the user wants it.
+func (r *records) address(m *amqpjson.Message) (client.Message, error) {
+	exchange, key := r.to.route(m.Exchange, m.RoutingKey)
+	reload := amqp091.Table{}
+	if r.to.isQueue && (exchange != m.Exchange || key != m.RoutingKey) {
+		if !r.reloads {
+			return client.Message{}, exit.Errorf(exit.Refused, r.to.withoutOrigin(),
+				"only MirrorMQ from 0.8.0 on can put a message into queue %q and keep its exchange %q and routing key %q", key, m.Exchange, m.RoutingKey)
+		}
+		reload["exchange"], reload["key"] = m.Exchange, m.RoutingKey
+	}
+	p := m.Publishing()
+	if r.reloads {
+		p.Headers[entry.ReloadHeader] = reload
+	}
+	if r.keepsLimits {
+		p.Headers[entry.WithinLimitsHeader] = true
+	}
+	maps.Copy(p.Headers, r.headers)
+	if p.Expiration == "0" {
+		r.expired++
+	}
+	message := client.Verbatim(exchange, key, p)
+	message.DropUnroutable = r.dropUnroutable
+	return message, nil
+}
+
+// warning implements source.
+func (r *records) warning() string {
+	if r.expired == 0 {
+		return ""
+	}
+	return ui.Plural(r.expired, "message") + ` had the expiration "0": a queue keeps such a message only if a consumer takes it at once`
+}

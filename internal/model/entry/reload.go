@@ -1,0 +1,14 @@
+package entry
+
+// These names extend AMQP 0-9-1, so that a client can put back messages that it has taken from a queue.
+const (
+	// ReloadCapability is the capability of a cluster in which every broker takes ReloadHeader.
+	ReloadCapability = "mirrormq_reloads"
+	// ReloadHeader is a table in the publish of an idempotent producer. The server removes the header. As in a move,
+	// no queue drops the message because of its deduplication key.
+	//
+	// In a publish to the default exchange, the message reaches only the queue that the routing key names, whatever its
+	// CC header says. If the table has a "key", the message is stored with that routing key and with the table's
+	// "exchange". The user needs the permissions to publish with both.
+	ReloadHeader = "x-mirrormq-reload"
+)
