@@ -75,7 +75,8 @@ type ConsumerConfig struct {
 	// its fsync.
 	Identities bool
 	// Flush is for a loop over Deliveries that settles in batches. It is called on the loop's goroutine before the
-	// sequence ends and before each new subscription, and should settle the open batch. An error ends the sequence.
+	// sequence ends and before each new subscription, and should settle the open batch. An error ends the sequence, and
+	// each later call must return it again.
 	Flush func() error
 	// Arguments holds additional consumer arguments for the broker.
 	Arguments Headers
@@ -298,14 +299,6 @@ func (k *consumer) each(ctx context.Context, yield func(*Delivery) bool) error {
 	}
 }
 
-// flush calls ConsumerConfig.Flush, if that is set.
-func (k *consumer) flush() error {
-	if k.config.Flush == nil {
-		return nil
-	}
-	return k.config.Flush()
-}
-
 // close ends the current subscription, which releases its unsettled deliveries.
 func (k *consumer) close() {
 	if k.current != nil {
@@ -336,12 +329,12 @@ func (k *consumer) pump(ctx context.Context, s *subscription, yield func(*Delive
 			}
 			quiet = false
 			if !yield(s.delivery(&d)) {
-				s.cancel()
+				k.stop(s)
 				return true
 			}
 		case d := <-k.held:
 			if !yield(d) {
-				s.cancel()
+				k.stop(s)
 				return true
 			}
 		case <-idle:
@@ -366,7 +359,7 @@ func (k *consumer) finish(ctx context.Context, s *subscription, yield func(*Deli
 		ctx, cancel = outlast(ctx, k.config.Drain)
 		defer cancel()
 	}
-	s.cancel()
+	k.stop(s)
 	for ctx.Err() == nil {
 		select {
 		case d, ok := <-s.deliveries:

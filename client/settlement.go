@@ -36,6 +36,7 @@ type settlements struct {
 		sync.Mutex
 		acks     []uint64 // delivery tags
 		refusals []refusal
+		waiters  []chan struct{} // each is closed once the settlements before it are sent
 		closed   bool
 		// The deliveries up to this tag have failed, unless they are settled before the close.
 		failedThrough uint64
@@ -76,6 +77,21 @@ func (s *settlements) failAtClose(through uint64) {
 	s.mu.failedThrough = through
 }
 
+// awaitSent waits at most closeTimeout until the settlements so far are sent.
+func (s *settlements) awaitSent() {
+	sent := make(chan struct{})
+	s.mu.Lock()
+	s.mu.waiters = append(s.mu.waiters, sent)
+	s.mu.Unlock()
+	signal(s.wake)
+	withCloseTimeout(func() {
+		select {
+		case <-sent:
+		case <-s.done:
+		}
+	})
+}
+
 // close sends the remaining settlements, and waits at most closeTimeout until they are sent.
 func (s *settlements) close() {
 	s.mu.Lock()
@@ -92,10 +108,14 @@ func (s *settlements) run() {
 		s.mu.Lock()
 		acks, s.mu.acks = s.mu.acks, acks[:0]
 		refusals, closed, failedThrough := s.mu.refusals, s.mu.closed, s.mu.failedThrough
-		s.mu.refusals = nil
+		waiters := s.mu.waiters
+		s.mu.refusals, s.mu.waiters = nil, nil
 		s.mu.Unlock()
 		if s.write(acks, refusals) != nil {
 			return
+		}
+		for _, sent := range waiters {
+			close(sent)
 		}
 		if closed {
 			_ = s.write(nil, s.failures(failedThrough)) // A broken channel counts as a failure too.

@@ -23,7 +23,7 @@ var layouts = map[string]help.Layout{
 		{Title: "Confirms", Flags: []string{"mandatory", "confirm", "window", "timeout"}},
 	}},
 	"consume": {
-		First:  []string{"follow", "count", "output"},
+		First:  []string{"follow", "count", "output", "exec"},
 		Groups: []help.Group{{Title: "Acknowledgements", Flags: []string{"requeue", "ack", "no-ack", "prefetch"}}},
 	},
 	"get":              {First: []string{"count", "requeue", "output"}},

@@ -34,6 +34,8 @@ type Result struct {
 	Output string `json:"output"` // for standard output
 	Error  string `json:"error"`  // for standard error; if it is set, the exit code is 1
 	File   []byte `json:"file"`   // for the file of export or payload_file; nil means no file
+	// Taken holds the messages that the command has removed from a queue, as JSON. They must not be lost if the output fails.
+	Taken string `json:"-"`
 }
 
 // API sends a request for a path that begins with /api/. It returns the response's status and body.
@@ -66,6 +68,7 @@ type execution struct {
 	file []byte
 	// rescued holds output that is printed even though the command fails.
 	rescued string
+	taken   string // see Result.Taken
 }
 
 // Run executes a command. It sends at most one request.
@@ -74,7 +77,7 @@ func Run(c Command, api API) Result {
 	if err := x.run(); err != nil {
 		return Result{Output: x.rescued, Error: Describe(err)}
 	}
-	return Result{Output: x.out.String(), File: x.file}
+	return Result{Output: x.out.String(), File: x.file, Taken: x.taken}
 }
 
 func (x *execution) run() error {
@@ -273,6 +276,9 @@ func (x *execution) get(args []string) error {
 	response, err := x.perform(o, f)
 	if err != nil {
 		return err
+	}
+	if strings.HasSuffix(f["ackmode"], "_false") && gjson.GetBytes(response, "0").Exists() {
+		x.taken = string(response)
 	}
 	if !toFile {
 		if err := x.print(response, nil, ""); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
+	"github.com/mirrormq/mirrormq/cli/internal/handover"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/host/places"
 	"github.com/mirrormq/mirrormq/internal/rabbitmqadmin"
@@ -33,17 +34,34 @@ func Invoked(args []string) (rest []string, is bool) {
 // Run runs one command and returns its exit code. As in RabbitMQ's tool, every error has the code 1.
 func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	result, err := run(ctx, args, in)
-	if err != nil {
-		result = rabbitmqadmin.Result{Error: rabbitmqadmin.Describe(err)}
+	if err == nil {
+		err = write(ctx, out, result)
 	}
-	if _, err := io.WriteString(ui.Escaping(out), result.Output); err != nil {
+	if err != nil {
 		result.Error = rabbitmqadmin.Describe(err)
+		if result.Taken != "" {
+			result.Error += "The queue may no longer hold these messages:\n" + result.Taken + "\n"
+		}
 	}
 	if result.Error != "" {
 		fmt.Fprint(ui.Escaping(errOut), result.Error)
 		return exit.Failure
 	}
 	return exit.OK
+}
+
+// write prints a command's output. If that holds messages from a queue, write waits until they are safe.
+func write(ctx context.Context, out io.Writer, result rabbitmqadmin.Result) error {
+	if result.Taken == "" || ui.ForTerminal(out) {
+		_, err := io.WriteString(ui.Escaping(out), result.Output)
+		return err
+	}
+	output := handover.Open(out, func(error) {}) // Put or Flush returns the failure.
+	defer output.Close()
+	if err := output.Put(ctx, []byte(result.Output), func() {}); err != nil {
+		return err
+	}
+	return output.Flush()
 }
 
 func run(ctx context.Context, args []string, in io.Reader) (result rabbitmqadmin.Result, err error) {

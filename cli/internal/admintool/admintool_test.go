@@ -101,6 +101,19 @@ func TestBothFrontEndsCarryFilesAndKeepPermissions(t *testing.T) {
 	}
 }
 
+func TestRemovedMessagesReachStandardErrorIfTheOutputFails(t *testing.T) {
+	_, config := start(t)
+	program(t)("", "-c", config, "declare", "queue", "name=q").Want(t, 0)
+	program(t)("", "-c", config, "publish", "routing_key=q", "payload=precious").Want(t, 0)
+	reader, writer, err := os.Pipe()
+	testsupport.Must(t, err)
+	defer writer.Close()
+	testsupport.Must(t, reader.Close())
+	var said strings.Builder
+	code := Run(t.Context(), []string{"-c", config, "get", "queue=q", "ackmode=ack_requeue_false"}, nil, writer, &said)
+	clitest.Result{Code: code, Stderr: said.String()}.Want(t, 1, "has quit", `"payload":"precious"`)
+}
+
 func TestTheScriptEscapesControlCharactersOnlyOnATerminal(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("Python's pty.spawn is reliable only on Linux")

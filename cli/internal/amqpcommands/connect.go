@@ -129,6 +129,7 @@ func dial(c *cli.Context, url string) (*session, error) {
 	config.Properties["product"] = "mirrormq"
 	config.Properties["version"] = c.App.Version
 	config.Properties[entry.StrictDeclareProperty] = true
+	config.Properties[entry.VisitorKey] = true // The messages that "get" doesn't remove return at no cost.
 	config.Properties.SetClientConnectionName(fmt.Sprintf("mirrormq %d@%s", os.Getpid(), host))
 	// An interrupted command must exit even if the broker has stopped reading.
 	s.release = context.AfterFunc(ctx, func() { s.abort(closeTimeout) })

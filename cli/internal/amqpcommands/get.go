@@ -1,7 +1,12 @@
 package amqpcommands
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"sync/atomic"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
@@ -9,7 +14,10 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/cli/internal/handover"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // GetCommand returns the command "get".
@@ -18,12 +26,16 @@ func GetCommand() *cli.Command {
 		Name:      "get",
 		Usage:     "take one message (or --count) from a queue without waiting",
 		ArgsUsage: "QUEUE",
-		Description: `Exits with code 7 if the queue is empty.
+		Description: `Exits with code 7 if the queue is empty. A message is removed once it is safe: synced
+in a file, or read from a pipe. To remove it only after it is handled, use
+mirrormq consume --exec.
+
+` + requeueHelp + `
 
 Examples:
    mirrormq get orders
-   mirrormq get orders --requeue --output json     (look at the first message, and keep it)
-   while order=$(mirrormq get orders -q); do echo "$order"; done`,
+   mirrormq get orders --count 10 --json > orders.jsonl
+   order=$(mirrormq get orders -q)`,
 		Flags: amqpFlags(slices.Concat(settleFlags(), messagesFlags(), []cli.Flag{
 			&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 1, Usage: "at most `N` messages"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "don't report how many messages are left, or that the queue is empty"},
@@ -32,75 +44,116 @@ Examples:
 	}
 }
 
-func get(c *cli.Context, queue string) error {
-	count := c.Int("count")
-	if count < 1 {
-		return exit.Usagef("--count %d: must be at least 1", count)
+// getter takes messages with basic.get.
+type getter struct {
+	session *session
+	queue   string
+	count   int64
+	mode    settleMode
+
+	taken  int64        // the number of messages that the broker has handed out
+	ready  int64        // the number that was left after the last of them
+	passed atomic.Int64 // the number that is safe in the output
+}
+
+func get(c *cli.Context, queue string) (err error) {
+	g := &getter{queue: queue, count: int64(c.Int("count"))}
+	if g.count < 1 {
+		return exit.Usagef("--count %d: must be at least 1", g.count)
 	}
-	requeue, noAck, err := settleMode(c)
-	if err != nil {
+	if g.mode, err = settleModeOf(c); err != nil {
 		return err
 	}
-	p, err := newPrinter(c)
+	format, err := newMessageFormat(c)
 	if err != nil {
 		return err
 	}
 	return withSession(c, func(s *session) error {
-		var last amqp091.Delivery
-		n := 0
-		for ; n < count; n++ {
-			d, ok, err := s.Get(queue, noAck)
+		g.session = s
+		to := newPrinter(c, format, g.mode, func(error) {}) // get never waits, so the next put or Flush tells.
+		defer to.Close()
+		bar := ui.StartProgress(c.App.ErrWriter, wantsProgress(c), ui.MessagesLine(g.count, &g.passed))
+		err := g.take(c.Context, to)
+		err = cmp.Or(to.Flush(), err)
+		bar.Stop()
+		if errors.Is(err, handover.ErrReaderQuit) {
+			err = readerQuit(g.mode)
+		}
+		if g.taken == 0 {
 			if err != nil {
 				return err
 			}
-			if !ok {
-				break
-			}
-			if err := p.print(&d, &d.MessageCount); err != nil {
-				return err
-			}
-			last = d
+			return emptyQueue(c, s.vhost, queue)
 		}
-		if n == 0 && c.Bool("quiet") {
-			return exit.Silently(exit.Empty)
+		if closing := g.giveBackRest(); closing != nil {
+			return cmp.Or(err, closing)
 		}
-		if n == 0 {
-			if cause := diagnose.OfEmptyQueue(c, s.vhost, queue); cause != nil {
-				return exit.Errorf(exit.Empty, cause.Hint, "queue %q holds no message that is ready, only %s", queue, cause.Text)
-			}
-			return exit.Errorf(exit.Empty, "", "queue %q holds no message", queue)
+		if !c.Bool("quiet") {
+			ui.Say(c, "%s", g.summary())
 		}
-		if err := p.flush(); err != nil {
-			return err
-		}
-		if err := settleAll(s, last.DeliveryTag, requeue, noAck); err != nil {
-			return err
-		}
-		left := int64(last.MessageCount)
-		switch {
-		case c.Bool("quiet"):
-		case requeue:
-			ui.Say(c, "%s put back, %s in the queue", ui.Plural(n, "message"), ui.Thousands(left+int64(n)))
-		default:
-			ui.Say(c, "%s, %s left in the queue", ui.Plural(n, "message"), ui.Thousands(left))
-		}
-		return nil
+		return err
 	})
 }
 
-// settleAll settles all deliveries up to tag. It then closes the channel, which waits until the
-// broker has processed the settlement.
-func settleAll(s *session, tag uint64, requeue, noAck bool) error {
-	var err error
-	switch {
-	case noAck:
-	case requeue:
-		err = s.Nack(tag, true, true)
-	default:
-		err = s.Ack(tag, true)
+// take passes messages on, and acknowledges each once it is safe.
+func (g *getter) take(ctx context.Context, to sink) error {
+	patient, cancel := withGrace(ctx, readerGrace)
+	defer cancel()
+	for g.taken < g.count && ctx.Err() == nil {
+		d, ok, err := g.session.Get(g.queue, false)
+		if err != nil || !ok {
+			return err
+		}
+		g.taken++
+		g.ready = int64(d.MessageCount)
+		m := amqpjson.FromDelivery(&d)
+		m.Remaining = &d.MessageCount
+		tag := d.DeliveryTag
+		err = to.put(patient, &m, func() {
+			g.passed.Add(1)
+			if g.mode != never {
+				_ = g.session.Ack(tag, false) // giveBackRest reports a broken connection.
+			}
+		})
+		if err != nil {
+			return err
+		}
 	}
-	if err != nil {
-		return err
+	if g.taken < g.count {
+		return ctx.Err()
 	}
-	return s.Channel.Close()
+	return nil
+}
+
+// giveBackRest returns the unacknowledged messages to the queue. It closes the channel, which waits until the broker
+// has processed the acks.
+func (g *getter) giveBackRest() error {
+	// A broker that doesn't know visitors counts a closed channel as a failure of each message.
+	capabilities, _ := g.session.conn.Properties["capabilities"].(amqp091.Table)
+	if capabilities[entry.ReleaseCapability] != true {
+		_ = g.session.Nack(0, true, true) // The check below reports a broken connection.
+	}
+	if g.session.IsClosed() || g.session.Channel.Close() != nil {
+		return exit.Errorf(exit.Connect, "", "the connection broke; printed messages may still be in the queue")
+	}
+	return nil
+}
+
+func (g *getter) summary() string {
+	if g.mode == never {
+		return fmt.Sprintf("%s put back, %s in the queue; %s", ui.Plural(g.taken, "message"), ui.Thousands(g.ready+g.taken), requeueNote)
+	}
+	removed := g.passed.Load()
+	return fmt.Sprintf("%s, %s left in the queue", ui.Plural(removed, "message"), ui.Thousands(g.ready+g.taken-removed))
+}
+
+// emptyQueue returns the error for a queue without a ready message.
+func emptyQueue(c *cli.Context, vhost, queue string) error {
+	if c.Bool("quiet") {
+		return exit.Silently(exit.Empty)
+	}
+	if cause := diagnose.OfEmptyQueue(c, vhost, queue); cause != nil {
+		return exit.Errorf(exit.Empty, cause.Hint, "queue %q holds no message that is ready, only %s", queue, cause.Text)
+	}
+	return exit.Errorf(exit.Empty, "", "queue %q holds no message", queue)
 }

@@ -1,23 +1,19 @@
 package amqpcommands
 
 import (
-	"bufio"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/client"
 )
 
 // amqpBroker returns the URL of a broker for one test.
@@ -155,7 +151,7 @@ func TestNoAckRespectsTheCountFlag(t *testing.T) {
 	q := c.Queue(t)
 	c.Run(t, "1\n2\n3\n", "publish", q).Want(t, exit.OK)
 	c.Run(t, "", "consume", q, "--no-ack", "--count", "1").WantMessages(t, "1\n").Want(t, exit.OK)
-	c.Run(t, "", "consume", q, "--no-ack").WantMessages(t, "2\n3\n").Want(t, exit.OK, "2 messages received")
+	c.Run(t, "", "consume", q, "--no-ack").WantMessages(t, "2\n3\n").Want(t, exit.OK, "2 messages acknowledged")
 }
 
 func TestTopologyCommands(t *testing.T) {
@@ -228,27 +224,6 @@ func TestAnInterruptedPublisherReportsItsConfirmCount(t *testing.T) {
 	}
 	p.Stderr.WaitFor(t, "interrupted; 2 of 2 messages confirmed")
 }
-
-func TestAClosedPipeEndsAConsumer(t *testing.T) {
-	t.Parallel()
-	c := clitest.Shell{URL: amqpBroker(t)}
-	q := c.Queue(t)
-	c.Run(t, "", "publish", q, "--count", "2000", "--size", "1KiB").Want(t, exit.OK)
-	p := &printer{format: messageFormat{name: "body"}, out: bufio.NewWriterSize(brokenPipe{}, 16)}
-	connected, err := client.Dial(t.Context(), c.URL, client.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	k := &consumer{client: connected, printer: p, queue: q}
-	if err := errors.Join(k.run(t.Context(), 20, false, nil), connected.Close(t.Context())); err != nil {
-		t.Fatal(err)
-	}
-	c.Run(t, "", "declare", "queue", q, "--passive").Want(t, exit.OK, "2,000 messages, 0 consumers")
-}
-
-type brokenPipe struct{}
-
-func (brokenPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
 func TestConsumeStopsAtItsTimeout(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,11 @@
 package amqpcommands
 
-import "github.com/mirrormq/mirrormq/client"
+import (
+	"sync"
+
+	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
 
 // maxPrinted is how many printed messages are remembered. A printed message can be redelivered until
 // its ack is on the broker's disk, so this limit exceeds the number of acks that may have been sent
@@ -43,4 +48,42 @@ func (p *printedMessages) has(d *client.Delivery) bool {
 	}
 	_, known := p.known[d.Identity]
 	return known
+}
+
+// acknowledgements acks deliveries, and counts each message once. Its methods may be called from any goroutine.
+type acknowledgements struct {
+	mu struct {
+		sync.Mutex
+		sent   int64
+		unsent map[string]struct{} // the identities of messages whose connection was gone
+	}
+}
+
+// send acks a message that has just become safe.
+func (a *acknowledgements) send(d *client.Delivery) {
+	err := d.Ack()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err == nil {
+		a.mu.sent++
+	} else {
+		base.Put(&a.mu.unsent, d.Identity, struct{}{})
+	}
+}
+
+// repeat acks the redelivery of a message that was passed to send.
+func (a *acknowledgements) repeat(d *client.Delivery) {
+	err := d.Ack()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if _, wasUnsent := a.mu.unsent[d.Identity]; wasUnsent && err == nil {
+		delete(a.mu.unsent, d.Identity)
+		a.mu.sent++
+	}
+}
+
+func (a *acknowledgements) count() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.sent
 }

@@ -1,10 +1,8 @@
 package amqpcommands
 
 import (
-	"bufio"
 	"strconv"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -72,36 +70,3 @@ func messageOf(m *client.Message, redelivered bool) amqpjson.Message {
 	d.Redelivered = redelivered
 	return amqpjson.FromDelivery(&d)
 }
-
-// printer writes messages to standard output.
-type printer struct {
-	format messageFormat
-	out    *bufio.Writer
-	offset *int64 // of the next message; nil unless it comes from a stream
-}
-
-func newPrinter(c *cli.Context) (*printer, error) {
-	format, err := newMessageFormat(c)
-	return &printer{format: format, out: bufio.NewWriterSize(c.App.Writer, 64<<10)}, err
-}
-
-// print writes one message to the buffer. Call flush to write the buffer out.
-func (p *printer) print(d *amqp091.Delivery, remaining *uint32) error {
-	m := amqpjson.FromDelivery(d)
-	m.Remaining = remaining
-	return p.write(&m)
-}
-
-// delivery is like print, for the SDK's type.
-func (p *printer) delivery(d *client.Delivery) error {
-	m := messageOf(&d.Message, d.Redelivered)
-	return p.write(&m)
-}
-
-func (p *printer) write(m *amqpjson.Message) error {
-	m.Offset = p.offset
-	_, err := p.out.Write(p.format.append(p.out.AvailableBuffer(), m))
-	return err
-}
-
-func (p *printer) flush() error { return p.out.Flush() }

@@ -1,6 +1,7 @@
 package amqpcommands
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"strconv"
@@ -45,7 +46,7 @@ func readerConfig(c *cli.Context) (*client.ReaderConfig, error) {
 	}
 	for _, flag := range []string{"ack", "requeue", "no-ack", "exclusive", "arg"} {
 		if c.IsSet(flag) {
-			return nil, exit.Usagef("--%s is for queues, and --offset for streams, which keep their messages", flag)
+			return nil, exit.Usagef("--%s is for queues, and --offset and --reader are for streams, which keep their messages", flag)
 		}
 	}
 	if !c.IsSet("offset") {
@@ -80,28 +81,31 @@ func isNoStream(err error) bool {
 	return queueType == "classic" || queueType == "quorum"
 }
 
-// read prints the messages of a stream.
-func (k *consumer) read(ctx context.Context, came func()) error {
-	k.stream.OnMissed = func(messages, next int64) {
+// read passes on the messages of a stream. A named reader's stored offset follows those that are safe.
+func (k *consumer) read(ctx, patient context.Context) error {
+	config := *k.stream
+	config.Prefetch, config.UntilEnd, config.Flush = cmp.Or(k.prefetch, math.MaxUint16), k.endsWhenEmpty(), k.to.Flush
+	config.OnMissed = func(messages, next int64) {
 		k.warn("warning: the stream removed %s before offset %d", ui.Plural(messages, "unread message"), next)
 	}
-	for r, err := range k.client.Read(ctx, k.queue, *k.stream) {
+	for r, err := range k.client.Read(ctx, k.queue, config) {
 		if err != nil && isNoStream(err) {
 			return exit.Errorf(exit.Usage, "read a queue without --offset and --reader", "%q is not a stream", k.queue)
 		} else if err != nil {
 			return err
 		}
-		came()
-		k.printer.offset = &r.Offset
-		if err := k.print(&client.Delivery{Message: r.Message}); isClosedPipe(err) {
-			return nil
-		} else if err != nil {
+		m := messageOf(&r.Message, false)
+		m.Offset = &r.Offset
+		err := k.pass(ctx, patient, &m, r.Done)
+		for isFailure(err) && k.follow { // A stream can't take a message back.
+			err = k.pass(ctx, patient, &m, r.Done)
+		}
+		if err != nil {
 			return err
 		}
-		r.Done()
 		k.lastOffset = r.Offset
-		if k.count > 0 && k.received.Load() >= k.count {
-			return nil
+		if k.hasAll() {
+			return k.to.Flush()
 		}
 	}
 	return nil
