@@ -86,7 +86,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
 		AllPresent: func() bool { return b.cluster.Peers.ReachesAllOf(g) },
 		// Release 0.5.0 must be able to read the topology's head. It then refuses the data, and names their level.
-		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.LowestLevel },
+		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.TermHistoryLevel },
 	})
 	if err := b.cluster.Elections.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)

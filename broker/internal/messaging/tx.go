@@ -217,7 +217,7 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 	ch.transactions.begin()
 	ch.conn.submitter.flush()
 	tx.followRelocations(ch.conn)
-	later := tx.takeDependent(ch.conn.service)
+	later := tx.takeDependent()
 	tx.appendSettled(ch, &ch.conn.cpu.slot, &ch.conn.tally)
 	ch.conn.submitter.beginCommit() // Relocations now wait until all parts are submitted.
 	withTimeout := func(ctx context.Context) (context.Context, context.CancelFunc) {

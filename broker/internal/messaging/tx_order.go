@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -46,10 +45,10 @@ func (ch *Channel) PrecedeAcks() { ch.transactions.open.acksFollow = true }
 // of their own, "later". Otherwise it returns nil, and the commit has only one step.
 //
 // REQUIRES: tx.parts, which has the ops for each group, holds only publishes so far.
-func (tx *transaction) takeDependent(s *Service) (later *transaction) {
+func (tx *transaction) takeDependent() (later *transaction) {
 	if len(tx.parts) > 0 && slices.ContainsFunc(tx.settled, txSettlement.removes) {
 		tx.acksFollow = true
-		tx.carriesAcks = tx.fitsOneEntry() && s.metadata.FormatLevel() >= topology.DependentAcksLevel
+		tx.carriesAcks = tx.fitsOneEntry()
 		if tx.carriesAcks { // "later" is then only a fallback, in case the group skips the dependent acks.
 			tx.parts[0].appendDependentAcks(tx.settled)
 		}

@@ -185,29 +185,17 @@ func TestOneGroupGetsATransactionAtOnceWithDependentAcks(t *testing.T) {
 	}
 }
 
-// atLevel is a topology with another format level.
-type atLevel struct {
-	Metadata
-	level uint64
-}
-
-func (m atLevel) FormatLevel() uint64 { return m.level }
-
 func TestOneGroupGetsTwoStepsIfADependentAckIsNotEnough(t *testing.T) {
 	for name, c := range map[string]struct {
-		level   uint64
 		to      Outcome
 		entries int
 	}{
-		"beside the last release": {topology.DependentAcksLevel - 1, Acked, 1},
-		"a rejection":             {topology.DependentAcksLevel, Rejected, 1},
-		"several entries":         {topology.DependentAcksLevel, Acked, 2},
+		"a rejection":     {Rejected, 1},
+		"several entries": {Acked, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorker(t)
-				service := w.ch.conn.service
-				service.metadata = atLevel{service.metadata, c.level}
 				for range c.entries - 1 {
 					w.publish(1, txEntryBytes, 0)
 				}

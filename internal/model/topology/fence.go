@@ -158,9 +158,6 @@ func (o raiseRepairEpoch) append(dst []byte) []byte {
 	return binary.AppendUvarint(append(dst, byte(opRaiseRepairEpoch)), o.epoch)
 }
 
-// AppendRaiseRepairEpoch ends all fences that State.RepairFence has returned so far.
-func AppendRaiseRepairEpoch(dst []byte) []byte { return raiseRepairEpoch{}.append(dst) }
-
 // nextRepairEpoch raises the repair epoch by one, but not above the index of the op's entry. A later raiseRepairEpoch
 // sets the epoch to the index of its own entry, and that must still be a rise.
 type nextRepairEpoch struct{}
@@ -170,10 +167,9 @@ func (nextRepairEpoch) apply(s *State, _ *Effects) OpResult {
 	return OpResult{}
 }
 
-// AppendNextRepairEpoch is like AppendRaiseRepairEpoch, but raises the epoch only by one.
+// AppendNextRepairEpoch ends all fences that State.RepairFence has returned so far. It raises the epoch by one.
 //
 // A repair undoes a deletion by recreating the queue, and the new queue must not reuse the old one's message ids. So
 // the ids are divided into a limited number of ranges, and the epoch chooses the range in which the new queue starts.
 // Consecutive epochs choose different ranges, whereas two arbitrary log indexes could choose the same one.
-// REQUIRES: the cluster has reached CountedRepairsLevel.
 func AppendNextRepairEpoch(dst []byte) []byte { return append(dst, byte(opNextRepairEpoch)) }

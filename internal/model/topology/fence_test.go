@@ -46,7 +46,7 @@ func TestAFenceStopsTheWritesOfAFormerEpoch(t *testing.T) {
 	expectFence(t, s, "a link that has come back", first, Fenced)
 
 	before := s.RepairFence()
-	submitTo(t, s, AppendRaiseRepairEpoch(nil))
+	submitTo(t, s, raiseRepairEpoch{}.append(nil))
 	after := s.RepairFence()
 	var checkpoint bytes.Buffer
 	testsupport.Must(t, s.Checkpoint(&checkpoint))

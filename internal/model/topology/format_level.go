@@ -118,7 +118,7 @@ const FormatLevel = 8
 // A broker raises its cluster to this level before it serves clients, so code that serves clients may use the
 // formats up to this level without a check. Only the code that applies entries still checks for those levels,
 // because it may replay an entry that was written at a lower level, and that entry must keep its meaning.
-const LowestLevel = 6
+const LowestLevel = 7
 
 // HoldEpochLevel is the format level from which every step of a queue's relocation names its epoch. The epoch is the
 // index of the log entry that began the relocation by holding the queue's publishes: see Home.
@@ -128,16 +128,9 @@ const HoldEpochLevel = 5
 // deleted vhost, and none for the vhost's queues and exchanges.
 const ObservationLevel = 6
 
-// DependentAcksLevel is the format level from which a transaction may make its acks depend on its publishes being
-// stored (the op queue.SettleIfStored).
-const DependentAcksLevel = 7
-
-// CountedRepairsLevel is the format level from which the repair of a half-deleted queue may use AppendNextRepairEpoch.
-const CountedRepairsLevel = 7
-
-// MovingCutLevel is the format level from which no leader stands still for a cut. The cut then needs later entries,
-// which a standby of an older release would drop.
-const MovingCutLevel = 7
+// TermHistoryLevel is the format level from which a queue group's checkpoint holds the history of terms. A broker may
+// write a checkpoint before it has raised its cluster to LowestLevel, and must not drop the history then.
+const TermHistoryLevel = 6
 
 // ProvedSecretLevel is the format level from which every member sends a proof of its secret on external NATS.
 const ProvedSecretLevel = 7

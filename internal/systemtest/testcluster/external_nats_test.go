@@ -38,14 +38,13 @@ func startOnNATS(t *testing.T, binary, url string, secrets ...string) *run {
 	return &run{t: t, ctx: t.Context(), cluster: c}
 }
 
-// Release 0.6.0 ignores the cluster secret on external NATS, so one of these members has another one.
 func TestAClusterOnExternalNATSIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
 	}
-	const secret, other, third = "the secret of production", "a secret that b3 has by mistake", "the secret of staging"
+	const secret, other = "the secret of production", "the secret of staging"
 	old, today, url := BuildRelease(t, *released), systemtest.Binary(t), startNATS(t)
-	r := startOnNATS(t, old, url, secret, secret, other)
+	r := startOnNATS(t, old, url, secret, secret, secret)
 	b, kept := r.cluster.Brokers, 0
 	use := func() {
 		t.Helper()
@@ -76,14 +75,14 @@ func TestAClusterOnExternalNATSIsUpgradedBrokerByBroker(t *testing.T) {
 	restart(b[0], today)
 
 	// The upgraded cluster also ignores a cluster of the old release with the same names.
-	staging := startOnNATS(t, old, url, third, third, third)
+	staging := startOnNATS(t, old, url, other, other, other)
 	staging.keepMessage(staging.cluster.Brokers[0])
 	use()
 	r.expectKept(b[1], kept)
 	for _, one := range b {
 		log := one.Tail(math.MaxInt32)
-		if strings.Contains(log, "ERROR") || !strings.Contains(log, "a member has another cluster secret") {
-			t.Errorf("want a warning about the secret, and no error, in the log of %s:\n%s", one.Name, log)
+		if strings.Contains(log, "ERROR") {
+			t.Errorf("want no error in the log of %s:\n%s", one.Name, log)
 		}
 	}
 }

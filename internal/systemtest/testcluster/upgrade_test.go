@@ -22,9 +22,9 @@ import (
 var released = flag.String("released", "", "commit of the release to upgrade from")
 
 // A cluster that runs the previous release is upgraded broker by broker, under load. While one broker
-// still runs the old release, each broker leads once, is asked to move a queue, and fails once. A broker of each release
-// loses its data, and gets it back from a leader of the other. The queues move when the format level has risen. One move
-// begins before the upgrade.
+// still runs the old release, each broker leads once, moves a queue, and fails once. A broker of each release
+// loses its data, and gets it back from a leader of the other. The queues move again when the format level has risen.
+// So does one that the old release has moved.
 func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if *released == "" {
 		t.Skip("skipped: needs a release (make upgrade)")
@@ -35,7 +35,8 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	b := r.cluster.Brokers
 	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
 	before := r.formatLevel(b[0])
-	halfMovedMessages := r.beginOldMove(b[2], 1000)
+	movedMessages := r.fillMoved(b[2], 1000)
+	r.moveQueue(b[2], movedQueue)
 	protocols := r.startProtocols()
 	use := func() {
 		t.Helper()
@@ -58,7 +59,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	r.putShovel(b[0], "mixed")
 	for i, leader := range b {
 		r.lead(leader)
-		r.moveInMixedCluster(leader, protocols.busyQueues()[i])
+		r.moveQueue(leader, protocols.busyQueues()[i])
 		use()
 		r.play(Killed, leader, time.Second)
 	}
@@ -84,7 +85,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	for i, name := range protocols.busyQueues() {
 		r.moveQueue(b[i], name)
 	}
-	r.expectOldMoveWhole(b[0], halfMovedMessages)
+	r.expectOldMoveWhole(b[0], movedMessages)
 	r.play(Killed, r.leader(), time.Second)
 	if before < topology.FormatLevel {
 		r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)

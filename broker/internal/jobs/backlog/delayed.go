@@ -19,23 +19,19 @@ import (
 
 var errUndecided = errors.New("the queue's group has not answered in time: the request may still take effect")
 
-// A queue numbers its delayed messages anew when it is declared again, or changes its group below topology.MoveLevel.
-// An id from before could then cancel another message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
+// A queue numbers its delayed messages anew when it is declared again. An id from before could then cancel another
+// message. So the API shows such an id as TAG-NUMBER, and the tag changes too.
 //
 // The repair of an interrupted deletion also numbers them anew, but keeps the queue's record. So the tag includes the
 // topology's repair epoch, which rises with each repair.
 func tagOf(q *topology.Queue, repairEpoch uint64) string {
-	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, q.ID, q.Arrival, repairEpoch)))
+	const filler = uint64(math.MaxUint64) // Brokers of release 0.7.0 must compute the same tag.
+	return fmt.Sprintf("%08x", crc32.ChecksumIEEE(fmt.Append(nil, q.ID, filler, repairEpoch)))
 }
 
 // currentTag returns the tag that the ids of q's delayed messages have now.
 func (s *Store) currentTag(q *topology.Queue) (tag string) {
-	s.Metadata.View(func(state *topology.State) {
-		if state.FormatLevel() >= topology.MoveLevel { // A move keeps the ids.
-			q = &topology.Queue{ID: q.ID, Arrival: math.MaxUint64}
-		}
-		tag = tagOf(q, state.RepairFence().Epoch())
-	})
+	s.Metadata.View(func(state *topology.State) { tag = tagOf(q, state.RepairFence().Epoch()) })
 	return tag
 }
 

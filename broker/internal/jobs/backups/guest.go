@@ -14,7 +14,6 @@ type guestFate int
 const (
 	guestStays     guestFate = iota // or the backup's guest overwrites it, like any other user
 	guestDeleted                    // the backup has no guest
-	guestLocked                     // likewise, but the format level keeps the last administrator
 	guestRecreated                  // the backup's guest is no administrator, so it can't overwrite the last one
 )
 
@@ -37,25 +36,16 @@ func (p *plan) planGuest(wanted, now *topology.State) {
 	takesOver := func(u *users.User) bool { return u.Name != users.Guest && u.Manages() }
 	hasSuccessor := slices.ContainsFunc(now.Users().All(), takesOver) ||
 		slices.ContainsFunc(p.users, func(u users.User) bool { return takesOver(&u) })
-	deletable := hasSuccessor || now.FormatLevel() >= topology.NoGuestLevel
 	switch saved := wanted.Users().Named(users.Guest); {
-	case saved == nil && deletable:
-		p.guest = guestDeleted
 	case saved == nil:
-		p.guest = guestLocked
-	case saved.Manages() || hasSuccessor:
-	case deletable:
+		p.guest = guestDeleted
+	case !saved.Manages() && !hasSuccessor:
 		p.guest = guestRecreated
-	default:
-		p.conflict("user guest is the only administrator, but is none in the backup: add another administrator")
 	}
 }
 
-// lockGuest adds the op that lets nobody log in as guest.
-func (c *changes) lockGuest() { c.add(topology.AppendPutUser(c.ops, users.LockedGuest()), nil) }
-
 // deleteGuest locks guest first, because the topology deletes no other last administrator.
 func (c *changes) deleteGuest() {
-	c.lockGuest()
+	c.add(topology.AppendPutUser(c.ops, users.LockedGuest()), nil)
 	c.add(topology.AppendDeleteUser(c.ops, users.Guest), nil)
 }

@@ -87,25 +87,22 @@ func TestPlanRemovesTheDefaultGuestWithoutAnAdministratorInTheBackup(t *testing.
 	}
 	hash := users.HashPassword([]byte("1"), "secret")
 	plainGuest := topology.AppendPutUser(nobody(), users.User{Name: users.Guest, PasswordHash: hash})
-	root := topology.AppendPutUser(nil, users.User{Name: "root", PasswordHash: hash, Tags: []string{users.Administrator}})
+	root := topology.AppendPutUser(level(), users.User{Name: "root", PasswordHash: hash, Tags: []string{users.Administrator}})
 	for _, c := range []struct {
 		what        string
 		wanted, now []byte
 		fate        guestFate
-		conflicts   int
 	}{
-		{"no users", nobody(), level(), guestDeleted, 0},
-		{"no users, at a low level", nobody(), nil, guestLocked, 0},
-		{"no users, at a low level with an administrator", nobody(), root, guestDeleted, 0},
-		{"a plain guest", plainGuest, level(), guestRecreated, 0},
-		{"a plain guest, at a low level", plainGuest, nil, guestStays, 1},
-		{"a plain guest, at a low level with an administrator", plainGuest, root, guestStays, 0},
+		{"no users", nobody(), level(), guestDeleted},
+		{"no users, beside an administrator", nobody(), root, guestDeleted},
+		{"a plain guest", plainGuest, level(), guestRecreated},
+		{"a plain guest, beside an administrator", plainGuest, root, guestStays},
 	} {
 		wanted, now := withUsers(t, c.wanted), withUsers(t, c.now)
 		p := compare(wanted, now, users.Guest)
 		p.planGuest(wanted, now)
-		if p.guest != c.fate || len(p.conflicts) != c.conflicts {
-			t.Errorf("%s: got the fate %d and the conflicts %q, want %d and %d", c.what, p.guest, p.conflicts, c.fate, c.conflicts)
+		if p.guest != c.fate || len(p.conflicts) > 0 {
+			t.Errorf("%s: got the fate %d and the conflicts %q, want %d and none", c.what, p.guest, p.conflicts, c.fate)
 		}
 	}
 }

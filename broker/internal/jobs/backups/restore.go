@@ -210,11 +210,8 @@ func (j *restoration) grantAccess(ctx context.Context) error {
 		}
 	}
 	j.plan.rules.ofVhosts(&c)
-	switch j.plan.guest {
-	case guestDeleted:
+	if j.plan.guest == guestDeleted {
 		c.deleteGuest()
-	case guestLocked:
-		c.lockGuest()
 	}
 	err := c.flush()
 	if err == nil {

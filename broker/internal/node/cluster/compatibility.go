@@ -71,7 +71,7 @@ func (k *Compatibility) checkLayout(name string, replicas, groups int) {
 }
 
 // releases names the first release that read each format level.
-var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0", "0.6.0"}
+var releases = [topology.LowestLevel + 1]string{"0.1.0", "0.2.0", "0.3.0-dev", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"}
 
 // checkRelease detects another broker whose release is too old: it can't read topology.LowestLevel, the lowest
 // format level that this release works with. While the cluster is below that level, this broker stops with an

@@ -8,7 +8,7 @@ import (
 )
 
 func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
-	const advice = "upgrade all brokers to each release up to 0.6.0 first"
+	const advice = "upgrade all brokers to each release up to 0.7.0 first"
 	for _, c := range []struct {
 		name                string
 		peerLevel, ownLevel uint64
@@ -16,9 +16,9 @@ func TestCheckReleaseReportsAnUnsupportedPeer(t *testing.T) {
 	}{
 		{name: "0.1.0", failure: "b2 runs release 0.1.0"},
 		{name: "0.3.0", peerLevel: 3, ownLevel: 1, failure: advice},
-		{name: "0.5.0", peerLevel: 5, ownLevel: 5, failure: "b2 runs release 0.5.0"},
-		{name: "0.5.0 after the level has risen", peerLevel: 5, ownLevel: 6, logged: "release=0.5.0"},
-		{name: "0.6.0 in a cluster below its level", peerLevel: 6, ownLevel: 5},
+		{name: "0.6.0", peerLevel: 6, ownLevel: 6, failure: "b2 runs release 0.6.0"},
+		{name: "0.6.0 after the level has risen", peerLevel: 6, ownLevel: 7, logged: "release=0.6.0"},
+		{name: "0.7.0 in a cluster below its level", peerLevel: 7, ownLevel: 6},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := startNetwork(t, "b1", "b2")["b1"]

@@ -89,8 +89,7 @@ func rootIsUsed(t *topology.State) bool {
 		slices.ContainsFunc(t.Policies(), func(p policies.Policy) bool { return p.Vhost == "/" })
 }
 
-// DropLockedGuest deletes the user guest if it is locked. Below topology.NoGuestLevel, guest stays while it is the last
-// administrator. DropLockedGuest logs a warning if there is no other user.
+// DropLockedGuest deletes the user guest if it is locked. It logs a warning if there is no other user.
 func (sd *Seeder) DropLockedGuest(ctx context.Context) (err error) {
 	var locked bool
 	var count int

@@ -33,6 +33,8 @@ const (
 	cutInterval = 200 * time.Millisecond
 	// readingTime bounds a reading. It allows for a leader with slow links, whose answer takes two round trips.
 	readingTime = 3 * time.Second
+	// maxSuspension bounds reading.Suspend.
+	maxSuspension = 500 * time.Millisecond
 )
 
 // cutRequest is a standby's request for a cut.
@@ -48,7 +50,8 @@ type cutRequest struct {
 // reading asks a broker for the ends of the logs that it leads.
 type reading struct {
 	Groups []entry.GroupID `json:"groups"`
-	// Suspend is how long the groups then propose nothing, unless another reading comes first: see still_cut.go.
+	// Suspend is how long the groups then propose nothing, unless another reading comes first. Only release 0.7.0 asks
+	// for that, while its cluster is below topology.LowestLevel.
 	Suspend time.Duration `json:"suspend,omitempty"`
 	// Proves makes the answer wait until the ends are committed, and a majority has confirmed each leader.
 	Proves bool `json:"proves,omitempty"`
@@ -96,32 +99,32 @@ func (s *Site) nextCut(ctx context.Context) (*entry.Cut, error) {
 			return nil, err
 		}
 		c.begun.Add(1)
-		var pause time.Duration
-		c.cut, pause, c.err = s.makeCut(ctx)
-		c.next = time.Now().Add(max(cutInterval, pause))
+		c.cut, c.err = s.makeCut(ctx)
+		c.next = time.Now().Add(cutInterval)
 	}
 	return c.cut, c.err
 }
 
-// makeCut makes one attempt. It also returns how long the next one must wait, if that is more than usual.
-func (s *Site) makeCut(ctx context.Context) (cut *entry.Cut, pause time.Duration, err error) {
+// makeCut makes one attempt.
+func (s *Site) makeCut(ctx context.Context) (*entry.Cut, error) {
+	// A starting broker may lead before it has raised the level. A standby of release 0.6.0 could then still ask, and
+	// would drop the later entries that the cut needs.
+	if s.metadata.FormatLevel() < topology.LowestLevel {
+		return nil, errors.New("the brokers have yet to agree on the format level")
+	}
 	// Layout.Groups counts only the queue groups. The topology, group 0, needs one more element.
 	leaders := make([]string, s.Layout.Groups()+1)
 	for g := range leaders {
 		leaders[g] = s.leaderOf(entry.GroupID(g))
 	}
 	if leaders[entry.Topology] != s.Layout.Self() {
-		return nil, 0, raftgroup.ErrNotLeader
+		return nil, raftgroup.ErrNotLeader
 	}
-	if s.metadata.FormatLevel() < topology.MovingCutLevel {
-		cut, pause, err = s.readStillLogs(ctx, leaders)
-	} else {
-		cut, err = s.readMovingLogs(ctx, leaders)
-	}
+	cut, err := s.readMovingLogs(ctx, leaders)
 	if err == nil && s.Layout.Groups()+1 != len(leaders) {
-		return nil, pause, errors.New("a group was added during the cut")
+		return nil, errors.New("a group was added during the cut")
 	}
-	return cut, pause, err
+	return cut, err
 }
 
 // readMovingLogs takes the two readings.

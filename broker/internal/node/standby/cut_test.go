@@ -45,7 +45,7 @@ func TestACutOfGrowingLogsSuspendsNothingAndNeedsTheSecondReading(t *testing.T) 
 			a.Ends[1] = entry.Position{Term: 1, Index: end}
 			refuseIf(r.Suspend > 0 || r.Proves != (end == 7), a)
 		})
-		cut, _, err := b.makeCut(t.Context())
+		cut, err := b.makeCut(t.Context())
 		testsupport.Must(t, err)
 		if cut.Of(1).Index != 6 || cut.NeedOf(1).Index != 7 {
 			t.Errorf("BROKEN PROMISE: the cut is at %v and needs %v, want 6 and 7", cut.Of(1), cut.NeedOf(1))
@@ -62,36 +62,41 @@ func TestNoCutSpansAnElection(t *testing.T) {
 				a.Ends[1] = entry.Position{Term: 3, Index: 9}
 			}
 		})
-		if cut, _, err := b.makeCut(t.Context()); err == nil {
+		if cut, err := b.makeCut(t.Context()); err == nil {
 			t.Errorf("BROKEN PROMISE: the cut %v is named, although its end may be replaced", cut.Positions)
 		}
 	})
 }
 
-func TestACutForTheLastReleaseNeedsTwoEqualReadingsOfAllGroups(t *testing.T) {
+func TestACutNeedsBothReadingsOfAllGroups(t *testing.T) {
 	for name, change := range map[string]func(*testBroker, reading, *answer){
-		"a log grows": func(_ *testBroker, r reading, a *answer) {
-			if r.Suspend > 0 {
-				a.Ends[1] = entry.Position{Term: 1, Index: 4}
-			}
-		},
 		"a group is added": func(b *testBroker, r reading, _ *answer) {
-			if r.Suspend > 0 {
+			if r.Proves {
 				b.changeMembers(func(m *memberlist.Members) { m.Groups = append(m.Groups, m.Groups[1]) })
 			}
 		},
-		"a leader refuses both readings": func(_ *testBroker, r reading, a *answer) { refuseIf(r.Suspend > 0 || r.Proves, a) },
+		"a leader refuses both readings": func(_ *testBroker, _ reading, a *answer) { refuseIf(true, a) },
 		"a leader can't prove its end":   func(_ *testBroker, r reading, a *answer) { refuseIf(r.Proves, a) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBroker(t, "b1", Record{})
-			b.level = topology.LowestLevel
 			b.answerReadings(func(r reading, a *answer) { change(b, r, a) })
-			if cut, _, err := b.makeCut(t.Context()); err == nil {
+			if cut, err := b.makeCut(t.Context()); err == nil {
 				t.Errorf("BROKEN PROMISE: %s, but the cut %v is named", name, cut.Positions)
 			}
 		})
 	}
+}
+
+func TestNoCutIsNamedBelowTheLowestLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBroker(t, "b1", Record{})
+		b.level = topology.LowestLevel - 1
+		b.answerReadings(func(reading, *answer) {})
+		if cut, err := b.makeCut(t.Context()); err == nil {
+			t.Errorf("BROKEN PROMISE: the cut %v is named, although an older standby would drop what it needs", cut.Positions)
+		}
+	})
 }
 
 func TestOnlyTheTopologysLeaderNamesACut(t *testing.T) {
@@ -99,27 +104,12 @@ func TestOnlyTheTopologysLeaderNamesACut(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBroker(t, name, Record{})
 			b.answerReadings(func(reading, *answer) {})
-			cut, _, err := b.makeCut(t.Context())
+			cut, err := b.makeCut(t.Context())
 			if named := err == nil && slices.Equal(cut.Positions, cutAt(5, 5).Positions); named != leads {
 				t.Errorf("%s answers with %v and %v, want a cut only from b1", name, cut, err)
 			}
 		})
 	}
-}
-
-func TestNoGroupIsSuspendedBesideASilentLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newBroker(t, "b1", Record{})
-		b.level = topology.LowestLevel
-		var suspended time.Duration
-		b.answerReadings(func(r reading, a *answer) {
-			suspended += r.Suspend
-			refuseIf(true, a)
-		})
-		if _, _, err := b.makeCut(t.Context()); err == nil || suspended > 0 {
-			t.Errorf("the groups were suspended for %v (error: %v), want only an error", suspended, err)
-		}
-	})
 }
 
 // A standby asks after the end of its transfer. An older cut may have messages that the transfer has skipped.

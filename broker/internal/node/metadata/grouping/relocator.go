@@ -23,8 +23,6 @@ var ErrNotNow = errors.New("not now")
 // ErrUnderWay is returned when the caller stops waiting for a move that goes on.
 var ErrUnderWay = errors.New("the messages are still being copied")
 
-var errOldRelease = errors.New("queues move only once all brokers run this release")
-
 // waitingFor adds the brokers that have caused a refusal to its text.
 func waitingFor(brokers []string, refusal error) error {
 	if len(brokers) == 0 {
@@ -122,13 +120,8 @@ func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.Gro
 }
 
 func (r *Relocator) mayBegin(q *topology.Queue, to entry.GroupID) error {
-	var level uint64
-	r.Topology.View(func(s *topology.State) { level = s.FormatLevel() })
 	if missing := r.Missing(); len(missing) > 0 {
 		return waitingFor(missing, errAway)
-	}
-	if level < topology.MoveLevel {
-		return errOldRelease
 	}
 	return r.checkRoom(q.Group, to)
 }

@@ -31,16 +31,7 @@ func repairFence(t Topology) (f topology.Fence) {
 
 // raiseRepairEpoch makes the second step fail for all declares and deletions that have already begun.
 func (r *Reconciler) raiseRepairEpoch(ctx context.Context) error {
-	var level uint64
-	r.topology.View(func(s *topology.State) { level = s.FormatLevel() })
-	// NextRepairEpoch adds one to the epoch, and RaiseRepairEpoch sets it to the index of its own entry. Adding one
-	// needs the newer format level, but is better, because the epoch has another use: it selects a recreated queue's
-	// message ids, out of a limited number of ranges. Consecutive epochs select different ranges, whereas two indexes
-	// may select the same.
-	if level >= topology.CountedRepairsLevel {
-		return r.topology.Record(ctx, topology.AppendNextRepairEpoch(raftgroup.TakeOps()))
-	}
-	return r.topology.Record(ctx, topology.AppendRaiseRepairEpoch(raftgroup.TakeOps()))
+	return r.topology.Record(ctx, topology.AppendNextRepairEpoch(raftgroup.TakeOps()))
 }
 
 // repair deletes a group's unregistered queues, and recreates its missing ones.
