@@ -11,7 +11,7 @@
 // that it uses the new formats of that release. Then write the data sets with the released binary, and
 // commit them:
 //
-//	make released MIRRORMQ=/path/of/mirrormq RELEASE=957cd180
+//	make released MIRRORMQ=/path/of/mirrormq RELEASE=41d4bf9c
 //
 // The manifest is derived from the publishes and confirms of the scenario's clients,
 // never from data that a broker read back. Only the choices of hash exchanges, the migration's
@@ -20,6 +20,7 @@
 //
 // From 0.3.0 on, an archive also has the directory remote/, with the broker at the other end of the
 // links and the migration (see links_test.go). From 0.6.0 on, one data set has a standby (see standby_test.go).
+// From 0.7.0 on, two data sets end in the middle of moves (see interrupted_moves_test.go).
 //
 // The test sees brokers as clients do, and starts them only through broker.Start, so it does not
 // depend on the broker's internals.

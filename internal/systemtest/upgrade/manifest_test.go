@@ -83,6 +83,10 @@ type manifest struct {
 	Shadowed bool `json:"shadowed,omitempty"`
 	// Sites is set if the archive also has a standby's directory.
 	Sites *sites `json:"sites,omitempty"`
+
+	// The data sets before MirrorMQ 0.7.0 have none of the following fields.
+	// Shuttled lists the queues in the vhost / that moved back and forth until the broker exited.
+	Shuttled []string `json:"shuttled,omitempty"`
 }
 
 // user returns the user of that name, or nil.

@@ -68,6 +68,7 @@ func (w *writer) fill(life string) {
 	w.routedProducer(life)
 	w.sharedEntry(life + ".thinned")
 	w.lateAck(life + ".acked-late")
+	w.dependentAck(life + ".passed-on")
 	if !w.manifest.Backup {
 		w.events(life)
 		w.traces(life)

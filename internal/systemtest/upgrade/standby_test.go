@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"testing"
@@ -203,11 +202,13 @@ func (w *writer) fillSites() {
 	w.command("standby", "limit", fmt.Sprint(apitypes.LeastStandbyRate))
 	s = w.startStandby(s.config)
 	wait.For(w.t, "the standby's catch-up", func() bool {
-		saved, err := filepath.Glob(filepath.Join(s.config.DataDir(), "standby", "*.state"))
-		return err == nil && len(saved) > 0
+		return hasFile(s.config, "standby/*.state", "") && hasFile(s.config, "log/wal/0*", afterTheCut)
 	})
 	s.kill()
 	w.kill()
+	if !hasFile(w.brokers.Brokers[0].Config, "log/index/*", "") {
+		w.t.Error("the active broker has no sealed segment, want one with its side index")
+	}
 	w.standby = s.config
 }
 
@@ -239,9 +240,10 @@ func (w *writer) checkStandby() {
 }
 
 // expectCutAndTails expects the state at the cut, and the later message of each queue where it has crossed. The kill
-// decided where that is. The ack after the cut must not count. It returns the number of later messages.
-func (r *reader) expectCutAndTails() (crossed int) {
+// decided where that is. The ack after the cut must not count.
+func (r *reader) expectCutAndTails() {
 	r.t.Helper()
+	crossed := 0
 	var queues []queueState
 	for _, q := range r.manifest.Sites.AtCut {
 		found, err := r.channel(0, q.Vhost).QueueDeclarePassive(q.Name, true, false, false, false, nil)
@@ -255,7 +257,9 @@ func (r *reader) expectCutAndTails() (crossed int) {
 		queues = append(queues, q)
 	}
 	r.queues = queues
-	return crossed
+	if crossed == 0 {
+		r.t.Error("the promoted standby has no message from after its cut, want those that are on its disk")
+	}
 }
 
 // comparePromoted compares the data of a promoted standby, whose messages are all redelivered.
@@ -338,9 +342,7 @@ func promoteAsRecorded(t *testing.T, dir string, m *manifest) {
 	defer standby.stop()
 	promote(t, standby.config.HTTP)
 	r := newReader(t, m, standby.serving())
-	if r.expectCutAndTails() == 0 {
-		t.Error("the promoted standby has no message from after its cut, want those that are on its disk")
-	}
+	r.expectCutAndTails()
 	r.comparePromoted()
 }
 

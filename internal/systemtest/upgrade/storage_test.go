@@ -11,11 +11,12 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// This file writes and checks what format level 6 has added to queues, to the log and to the data directory.
+// This file writes and checks what format levels 6 and 7 have added to queues, to the log and to the data directory.
 
 // storedQueue is a queue in the vhost / that earlier releases kept in memory. It is durable and auto-delete, or neither.
 type storedQueue struct {
@@ -100,6 +101,21 @@ func (w *writer) lateAck(name string) {
 	q.messages, q.consumed = q.messages[1:], true
 }
 
+// dependentAck acks a message and publishes another in one transaction. Both concern one queue, so they share an
+// entry, in which the ack depends on the publish.
+func (w *writer) dependentAck(name string) {
+	q := w.declare("/", name, arguments{}, nil)
+	w.publishSome(q, 2)
+	ch := connect(w.t, w.channelAddress(), "/")
+	must(w.t, ch.Tx())
+	d, result := get(w.t, ch, name), amqp091.Publishing{Body: []byte("the result of the first message")}
+	must(w.t, ch.Publish("", name, false, false, result))
+	must(w.t, d.Ack(false))
+	must(w.t, ch.TxCommit())
+	q.messages, q.consumed = q.messages[1:], true
+	q.put(&stored{Publishing: result, key: name}, time.Now())
+}
+
 // routedProducer publishes with an idempotent producer through an exchange. In a cluster, its broker is admitted
 // after the first publishes, and the later ones are recorded for each queue.
 func (w *writer) routedProducer(life string) {
@@ -134,13 +150,15 @@ func (w *writer) sharedEntry(name string) {
 // awaitThinEntry waits until the first broker's log has a thin entry.
 func (w *writer) awaitThinEntry() {
 	w.t.Helper()
-	wait.For(w.t, "a thin entry", func() bool {
-		segments, err := filepath.Glob(filepath.Join(w.brokers.Brokers[0].Config.DataDir(), "log", "wal", "*"))
-		must(w.t, err)
-		return slices.ContainsFunc(segments, func(path string) bool {
-			content, err := os.ReadFile(path) // The broker may have deleted the segment.
-			return err == nil && bytes.Contains(content, []byte("\xffTHN"))
-		})
+	wait.For(w.t, "a thin entry", func() bool { return hasFile(w.brokers.Brokers[0].Config, "log/wal/*", "\xffTHN") })
+}
+
+// hasFile reports whether a broker's data directory has a file that matches the pattern, and contains the text.
+func hasFile(broker launch.Config, pattern, text string) bool {
+	paths, err := filepath.Glob(filepath.Join(broker.DataDir(), pattern))
+	return err == nil && slices.ContainsFunc(paths, func(path string) bool {
+		content, err := os.ReadFile(path) // The broker may have deleted the file.
+		return err == nil && bytes.Contains(content, []byte(text))
 	})
 }
 

@@ -71,6 +71,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r.awaitExpiries()
 	r.useStreams()
 	r.moveQueues()
+	r.moveShuttled()
 	stop()
 
 	c, stop = serve(t, dir, m, m.Ended.Add(later))

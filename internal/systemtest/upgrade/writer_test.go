@@ -48,7 +48,7 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.pass("more", 10)
 		w.awaitThinEntry()
 		w.stop(0)
-		w.mustHaveCheckpoints("log/index/*") // A broker that runs on soon compacts its sealed segments.
+		w.mustHaveCheckpoints()
 		w.keep("stopped", false)
 		w.start()
 		w.goOn()
@@ -93,6 +93,16 @@ func TestWriteDataSetsOfARelease(t *testing.T) {
 		w.goOn()
 		w.killWithDeadLetters()
 		w.keep("grown", true)
+	})
+	t.Run("moving-stopped", func(t *testing.T) {
+		w := newWriter(t, 1)
+		w.exitDuringMoves(func() { w.stop(0) })
+		w.keep("moving-stopped", false)
+	})
+	t.Run("moving-killed", func(t *testing.T) {
+		w := newWriter(t, 1)
+		w.exitDuringMoves(w.kill)
+		w.keep("moving-killed", true)
 	})
 	t.Run("standby", func(t *testing.T) {
 		w := newWriter(t, 1)
@@ -360,19 +370,20 @@ func (w *writer) expected(killed bool) (atFirst, changed []queueState) {
 	return atFirst, changed
 }
 
-// mustHaveCheckpoints checks that a data set has the files that a restart reads, and those that match more patterns.
-func (w *writer) mustHaveCheckpoints(more ...string) {
+// mustHaveCheckpoints checks that a data set has the files that a restart reads.
+func (w *writer) mustHaveCheckpoints() {
 	w.t.Helper()
-	for _, pattern := range append(more,
+	for _, pattern := range []string{
 		"log/incarnation", "log/wal/*", "log/synced", "members", "shadow/trusted",
 		"log/checkpoints/0000000000-*", "log/checkpoints/0000000001-*", // of the topology and of queues
-	) {
+	} {
 		for i, b := range w.manifest.Brokers {
 			if found, err := filepath.Glob(filepath.Join(w.brokers.Brokers[i].Config.DataDir(), pattern)); err != nil || len(found) == 0 {
 				w.t.Errorf("broker %s has no file that matches %s (error: %v), want at least one", b, pattern, err)
 			}
 		}
 	}
+	w.mustKnowMovedQueues()
 	w.manifest.Shadowed = true
 }
 
@@ -383,7 +394,9 @@ func (w *writer) check(data string) {
 	if w.manifest.Backup {
 		must(w.t, os.RemoveAll(w.brokers.Brokers[0].Config.DataDir()))
 	}
+	movesBefore := w.loggedMoves()
 	w.start()
+	w.awaitResumedMoves(movesBefore)
 	var c cluster
 	for i, b := range w.brokers.Brokers {
 		c.amqp, c.http = append(c.amqp, fmt.Sprintf("127.0.0.1:%d", b.Config.AMQPPort)), append(c.http, w.http(i))
