@@ -100,4 +100,5 @@ func TestAReloadKeepsOnlyAnOriginThatItsUserMayPublishWith(t *testing.T) {
 			t.Errorf("got %+v with the headers %v, want amq.topic, own and no headers", ok, p.Headers)
 		}
 	}
+	reload(guest, "amq.topic", "own").ExpectQueue("q") // A retry is still recognized.
 }

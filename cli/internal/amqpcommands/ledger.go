@@ -47,9 +47,11 @@ func (l *ledger) fail(at place, err error) {
 		err = exit.Errorf(exit.Undelivered, "make room in the queue, or see mirrormq status",
 			"the message was %w: its queue is full, or has lost its majority", exit.ErrNacked)
 	case client.KindOf(err) == client.KindWrongUserID:
-		err = exit.Errorf(exit.Refused, "log in as that user or as one with the tag impersonator, or remove the property with jq 'del(.properties.user_id)'", "%w", err)
+		err = exit.Errorf(exit.Refused, "log in as that user or as one with the tag impersonator, "+
+			"or remove the property with jq 'del(.properties.user_id)'", "%w", exit.Classify(err).Err)
 	case client.KindOf(err) == client.KindNoPermission && l.to.isQueue:
-		err = exit.Errorf(exit.Refused, "a message keeps its exchange and routing key only if you may publish with them; "+l.to.withoutOrigin(), "%w", err)
+		err = exit.Errorf(exit.Refused, "a message keeps its exchange and routing key only if you may publish with them; "+l.to.withoutOrigin(),
+			"%w", exit.Classify(err).Err)
 	case !isReturned && !isRefused && !errors.Is(err, client.ErrInvalid) && !errors.Is(err, client.ErrNotSent):
 		l.unknown = true
 	}

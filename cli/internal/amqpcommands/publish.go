@@ -140,6 +140,7 @@ func (p *publisher) publishAll(c *cli.Context, to destination, from source, tota
 		switch {
 		case c.Bool("json"):
 			err = cmp.Or(err, ui.PrintJSON(c.App.Writer, p.result(took)))
+		case err != nil && p.ledger != nil: // The error says how many messages were published.
 		case !c.Bool("quiet"):
 			p.summarize(c.App.ErrWriter, took)
 		}

@@ -214,8 +214,8 @@ func (p *publisher) count(result error) error {
 
 // withReturnHint gives the error of a returned message its exit code and hint. Other errors stay as they are.
 func (p *publisher) withReturnHint(err error) error {
-	if _, isReturned := errors.AsType[*client.UnroutableError](err); isReturned {
-		return exit.Errorf(exit.Undelivered, p.unroutableHint(), "%w", err)
+	if r, isReturned := errors.AsType[*client.UnroutableError](err); isReturned {
+		return exit.Errorf(exit.Undelivered, p.unroutableHint(), "the message came back unroutable: exchange %q, routing key %q", r.Exchange, r.RoutingKey)
 	}
 	return err
 }

@@ -181,6 +181,7 @@ var badRecords = []struct{ text, want string }{
 	{`{"payload":"a","routing_key":"` + strings.Repeat("k", 256) + `"}`, `.routing_key: it has 256 bytes`},
 	{`{"payload":"a","properties":{"priority":256}}`, `.properties.priority: want a whole number from 0 to 255, not 256`},
 	{`{"payload":"a","properties":{"expiration":5}}`, `.properties.expiration: want a string`},
+	{`{"payload":"a","property_types":{"n":"int8"}}`, `.property_types.n: only headers and timestamp have types`},
 	{`{"payload":"a","properties":{"colour":"red"}}`, `.properties.colour: AMQP has no such property`},
 	{`{"payload":"a","properties":{"headers":{"n":1e999}}}`, `.properties.headers.n: want a number that fits`},
 	{`{"payload":"a","properties":{"headers":{"n":1}},"property_types":{"headers":{"n":"int"}}}`, `.n: unknown type "int"`},

@@ -84,7 +84,8 @@ func parseMessage(v gjson.Result) (m Message, err error) {
 	if !v.IsObject() {
 		return m, want("a message, which is an object with a payload", v)
 	}
-	var properties, types, payload, encoding gjson.Result
+	var properties, payload, encoding gjson.Result
+	var types propertyTypes
 	v.ForEach(func(key, field gjson.Result) bool {
 		if field.Type == gjson.Null {
 			return true
@@ -97,7 +98,7 @@ func parseMessage(v gjson.Result) (m Message, err error) {
 		case "properties":
 			properties = field
 		case "property_types":
-			types = field
+			types, err = parsePropertyTypes(field)
 		case "payload":
 			payload = field
 		case "payload_encoding":

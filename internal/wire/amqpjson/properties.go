@@ -75,38 +75,54 @@ func ParseProperties(value, types []byte) (p amqp.Properties, err error) {
 	if err != nil {
 		return p, err
 	}
-	err = parseProperties(&p, v, t)
+	parsed, err := parsePropertyTypes(t)
+	if err != nil {
+		return p, err
+	}
+	err = parseProperties(&p, v, parsed)
 	return p, err
 }
 
-func parseProperties(p *amqp.Properties, v, types gjson.Result) (err error) {
+// propertyTypes holds the types of the two properties that can have any.
+type propertyTypes struct{ headers, timestamp gjson.Result }
+
+func parsePropertyTypes(v gjson.Result) (types propertyTypes, err error) {
+	if !isAbsent(v) && !v.IsObject() {
+		return types, want("an object", v)
+	}
+	v.ForEach(func(key, t gjson.Result) bool {
+		switch {
+		case t.Type == gjson.Null:
+		case key.Str == "headers":
+			types.headers = t
+		case key.Str == "timestamp":
+			types.timestamp = t
+		default:
+			err = inField(key.Str, errors.New("only headers and timestamp have types"))
+		}
+		return err == nil
+	})
+	return types, err
+}
+
+func parseProperties(p *amqp.Properties, v gjson.Result, types propertyTypes) (err error) {
 	switch {
 	case isAbsent(v):
 		return nil
 	case !v.IsObject():
 		return want("an object", v)
 	}
-	var headerTypes, timestampType gjson.Result
-	types.ForEach(func(key, t gjson.Result) bool {
-		switch key.Str {
-		case "headers":
-			headerTypes = t
-		case "timestamp":
-			timestampType = t
-		}
-		return true
-	})
 	v.ForEach(func(key, field gjson.Result) bool {
 		switch {
 		case field.Type == gjson.Null:
 		case key.Str == "headers":
-			p.Headers, err = parseOptionalTable(field, headerTypes)
+			p.Headers, err = parseOptionalTable(field, types.headers)
 		case key.Str == "delivery_mode":
 			p.DeliveryMode, err = parseInteger[uint8](field, 0, math.MaxUint8)
 		case key.Str == "priority":
 			p.Priority, err = parseInteger[uint8](field, 0, math.MaxUint8)
 		case key.Str == "timestamp":
-			_, exact := cutType(timestampType.Str)
+			_, exact := cutType(types.timestamp.Str)
 			p.Timestamp, err = parseTimestamp(field, exact)
 		default:
 			err = parseTextProperty(p, key.Str, field)
