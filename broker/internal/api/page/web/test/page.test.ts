@@ -148,6 +148,25 @@ test("viewing messages of any content leaves them unchanged", options, async () 
   );
 });
 
+test("a header is shown with its exact value and its type", options, async () => {
+  await declare("typed");
+  const page = await start("#/queues/%2F/typed");
+  // The API can't publish these types, so the test supplies the list of messages.
+  const headers = '{"price":1.50,"big":9007199254740993,"name":"caf\u{10fee9}"}';
+  const types = '{"price":"decimal 1.50","big":"int64 9007199254740993"}';
+  const message = `{"id":"1","state":"ready","age":null,"exchange":"","routing_key":"typed","payload":"a","payload_bytes":1,
+    "payload_encoding":"string","properties":{"headers":${headers}},"property_types":{"headers":${types}}}`;
+  await page.route(/\/typed\/messages\?/, (route) =>
+    route.fulfill({ contentType: "application/json", body: `{"messages":[${message}],"looked_at":1,"next":null}` }),
+  );
+  await publish("typed", "a");
+  await page.getByRole("button", { name: "Look at messages" }).click();
+  await page.getByRole("button", { name: /^typed a/ }).click();
+  for (const text of ["price 1.50 decimal", "big 9007199254740993 int64", "name caf\\xe9"]) {
+    await page.getByText(text).waitFor();
+  }
+});
+
 test("dead letters are moved to their original queues", options, async () => {
   await declare("dead");
   await declare("jobs", { "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead" });
