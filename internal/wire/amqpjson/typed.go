@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"strconv"
 	"strings"
 	"time"
@@ -105,14 +106,20 @@ func parseLong(v gjson.Result, exact string) (int64, error) {
 // isRounded reports whether v is what a tool prints after it has read original as a double. Other digits are an edit,
 // even if they give the same double.
 func isRounded(v gjson.Result, original int64) bool {
-	rounded := float64(original)
-	if v.Type != gjson.Number || v.Num != rounded {
+	rounded := v.Num
+	if v.Type != gjson.Number || (rounded != float64(original) && rounded != roundedTwice(original)) {
 		return false
 	}
 	if _, ok := plainInteger(v.Raw); !ok {
 		return true
 	}
 	return v.Raw == strconv.FormatFloat(rounded, 'f', -1, 64) || v.Raw == strconv.FormatFloat(rounded, 'f', 0, 64)
+}
+
+// roundedTwice returns the double that jq 1.7 makes of an integer, which it first rounds to 17 digits.
+func roundedTwice(n int64) float64 {
+	f, _ := strconv.ParseFloat(new(big.Float).SetInt64(n).Text('e', 16), 64) // The text is a number within the range.
+	return f
 }
 
 func parseFloat(v gjson.Result, exact string) (float32, error) {
