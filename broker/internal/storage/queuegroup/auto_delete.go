@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -24,6 +25,13 @@ import (
 //
 // In-memory auto-delete queues don't wait. Only the topology knows that they are auto-delete: in this group, their
 // queue.Settings.AutoDelete is false. Metadata.LastConsumerGone deletes them.
+//
+// A visitor is a consumer that only copies messages, such as the command line's: see entry.VisitorKey. An auto-delete
+// queue belongs to its ordinary consumers, so a visitor must not cost it a message. A visitor doesn't count as the
+// queue's first consumer, and its leaving ends the queue only if that is empty.
+//
+// A visitor may outlast the last ordinary consumer. A stored queue then waits for a new consumer, and a queue in
+// memory ends when the visitor leaves.
 
 const (
 	// consumerWait is how long a queue waits for a new consumer.
@@ -77,7 +85,7 @@ type autoDelete struct {
 	metadata    Metadata
 
 	unconsumed queueTimers            // the timers of stored auto-delete queues without consumers
-	outlasted  map[entry.QueueID]bool // queues in memory that an ordinary consumer has left to others: see visitors.go
+	outlasted  map[entry.QueueID]bool // queues in memory that an ordinary consumer has left to others
 }
 
 // noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a resuming
@@ -245,6 +253,35 @@ func (a *autoDelete) lastConsumerGone(c *consumer, how parting, done func()) {
 		a.awaitConsumer(&info)
 		done()
 	}
+}
+
+// noteOutlasted records that an ordinary consumer has left a queue that still has other consumers.
+func (a *autoDelete) noteOutlasted(c *consumer) {
+	if a.replica.InMemory && !c.IsVisitor && a.replica.Dispatcher.Consumers(c.Queue) > 0 {
+		base.Put(&a.outlasted, c.Queue, true)
+	}
+}
+
+// lastVisitorGone is like lastConsumerGone, for a visitor.
+func (a *autoDelete) lastVisitorGone(c *consumer, how parting, done func()) {
+	dispatcher := a.replica.Dispatcher // Each term has its own.
+	// The queue counts the visitor's last messages until their acks are applied.
+	a.replica.Loop.After(func() {
+		switch {
+		case a.replica.Dispatcher != dispatcher || !a.hasNoConsumer(c.Queue):
+			done()
+		case a.outlasted[c.Queue] || (!c.IsOnlooker && a.isEmpty(c.Queue)):
+			a.lastConsumerGone(c, how, done)
+		default:
+			a.watchQueue(c.Queue)
+			done()
+		}
+	})
+}
+
+func (a *autoDelete) isEmpty(q entry.QueueID) bool {
+	info, _ := a.replica.State.Queue(q)
+	return info.Messages+info.Delayed == 0
 }
 
 // leaveToTopology tells the topology that a queue has lost its last consumer. The topology deletes the queue if it is
