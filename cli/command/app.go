@@ -112,8 +112,8 @@ func commandsFor(args []string) []*cli.Command {
 func commands() []*cli.Command {
 	return slices.Concat(
 		category("Run brokers", serve.Command(), serve.ClusterCommand()),
-		category("Messages", amqpcommands.PublishCommand(), amqpcommands.ConsumeCommand(), amqpcommands.GetCommand(), amqpcommands.PurgeCommand(),
-			apicommands.RetryCommand(), apicommands.DelayedCommand(), apicommands.TraceCommand()),
+		category("Messages", amqpcommands.PublishCommand(), amqpcommands.ConsumeCommand(), amqpcommands.GetCommand(), amqpcommands.PeekCommand(),
+			amqpcommands.PurgeCommand(), apicommands.RetryCommand(), apicommands.DelayedCommand(), apicommands.TraceCommand()),
 		category("Queues and routing",
 			queueCommand(), apicommands.StreamCommand(), exchangeCommand(), amqpcommands.BindCommand(), amqpcommands.UnbindCommand(),
 			apicommands.BindingCommand(), apicommands.ShovelCommand()),

@@ -38,6 +38,27 @@ func publishAll(t testing.TB, ch *amqp091.Channel, exchange, key string, bodies 
 	}
 }
 
+// As JSON, a zero takes six bytes, so these bodies don't fit into one answer between brokers.
+func TestAnyBrokerListsBodiesThatGrowAsJSON(t *testing.T) {
+	t.Parallel()
+	c := bt.StartCluster(t, 3)
+	leader := c.PreferredLeader(bt.FirstGroup)
+	ch := bt.OpenChannel(t, bt.Dial(t, c.Address(leader)))
+	bt.Must(t, ch.Confirm(false))
+	bt.DeclareQueue(t, ch, "q", nil)
+	const messages = 40
+	publishAll(t, ch, "", "q", slices.Repeat([]string{strings.Repeat("\x00", 50_000)}, messages)...)
+	listed := 0
+	for next := new(string); next != nil; {
+		answer := bt.Request(t, c.Brokers[c.Others(leader)[0]], bt.Guest, http.MethodGet, "queues/%2f/q/messages?after="+*next, "", 200)
+		page := bt.Decode[apitypes.Browsed](t, answer)
+		listed, next = listed+len(page.Messages), page.Next
+	}
+	if listed != messages {
+		t.Errorf("the pages list %d messages, want %d", listed, messages)
+	}
+}
+
 // Browsing messages at any broker has no effect on their delivery.
 func TestBrowsingDoesNotDeliverMessages(t *testing.T) {
 	t.Parallel()

@@ -26,8 +26,6 @@ const (
 	changeTime = 24 * time.Hour
 	// changePoll is the interval at which the change's progress is polled.
 	changePoll = 500 * time.Millisecond
-	// unreachableTime is how long the command keeps polling while no broker responds.
-	unreachableTime = 15 * time.Second
 	// hearTime is how long a broker may take to learn of a change that another broker has accepted.
 	hearTime = 5 * time.Second
 	// explainTime is how long a change must stay blocked for the same reason before the command prints
@@ -132,7 +130,7 @@ func (o *clusterChange) await(c *cli.Context) (*apitypes.Cluster, error) {
 				explained = true
 			}
 		case c.Context.Err() != nil:
-		case time.Since(answered) > unreachableTime:
+		case time.Since(answered) > api.UnreachableTime:
 			f := exit.Classify(err)
 			return nil, exit.Guessf(f.Code, "see mirrormq status at another broker", "%s, and the brokers continue, but their progress is unknown: %w", o.what, f.Err)
 		}

@@ -96,7 +96,7 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 	var total uint64
 	for more := true; more; {
 		var part apitypes.DelaysEnded
-		if err := askPatiently(c, time.Now(), http.MethodPost, path, &request, &part); err != nil {
+		if err := api.CallPatiently(c, time.Now(), http.MethodPost, path, &request, &part); err != nil {
 			if total > 0 {
 				ui.Say(c, "%s %s so far", ui.Plural(total, "message"), done)
 			}

@@ -1,10 +1,8 @@
 package apicommands
 
 import (
-	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -12,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -160,25 +157,3 @@ func numbered(n int, one, many string) string {
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
-
-// askPatiently sends a request. If a queue has no leader or no broker responds, it repeats the
-// request for up to unreachableTime, unless --timeout has passed since begun.
-func askPatiently(c *cli.Context, begun time.Time, method, path string, body, answer any) error {
-	ctx, cancel := context.WithDeadline(c.Context, begun.Add(c.Duration("timeout")))
-	defer cancel()
-	for first := time.Now(); ; {
-		err := api.WithTimeout(c, moveTime, func(ctx context.Context, a *api.Client) error {
-			return a.Do(ctx, method, path, body, answer)
-		})
-		if !exit.HasCode(err, exit.Connect, exit.Timeout) || time.Since(first) > unreachableTime {
-			return err
-		}
-		if base.Sleep(ctx, changePoll) != nil {
-			return err
-		}
-	}
-}
-
-// moveTime is the timeout of one batch. It is long enough for a queue to have no leader for several
-// seconds.
-const moveTime = 40 * time.Second

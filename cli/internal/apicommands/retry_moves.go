@@ -49,7 +49,7 @@ func retryCommandLine(m *apitypes.Move, flag string) string {
 func startMove(c *cli.Context, queue string) (*apitypes.Move, error) {
 	m := &apitypes.Move{Vhost: c.String("vhost"), Name: strings.ToLower(rand.Text()[:12]), Queue: queue}
 	request := apitypes.MoveRequest{Queue: queue, To: c.String("to"), Match: c.String("match")}
-	return m, askPatiently(c, time.Now(), http.MethodPut, movePath(m), &request, m)
+	return m, api.CallPatiently(c, time.Now(), http.MethodPut, movePath(m), &request, m)
 }
 
 // awaitMove waits for the end of a move, and prints the result.
@@ -75,7 +75,7 @@ func awaitMove(c *cli.Context, m *apitypes.Move) error {
 }
 
 // followMove updates m until the move has ended. It gives up only while the move is held up
-// (m.Waiting): once the move has been held up for unreachableTime, or once --timeout has passed.
+// (m.Waiting): once the move has been held up for api.UnreachableTime, or once --timeout has passed.
 func followMove(c *cli.Context, m *apitypes.Move, moved *atomic.Int64) error {
 	begun, advanced := time.Now(), time.Now()
 	for !m.HasEnded() {
@@ -83,14 +83,14 @@ func followMove(c *cli.Context, m *apitypes.Move, moved *atomic.Int64) error {
 			return err
 		}
 		var now apitypes.Move
-		if err := askPatiently(c, begun, http.MethodGet, movePath(m), nil, &now); err != nil {
+		if err := api.CallPatiently(c, begun, http.MethodGet, movePath(m), nil, &now); err != nil {
 			return err
 		}
 		*m = now
 		moved.Store(int64(m.Moved))
 		if m.Waiting == "" {
 			advanced = time.Now()
-		} else if time.Since(advanced) > unreachableTime || time.Since(begun) > c.Duration("timeout") {
+		} else if time.Since(advanced) > api.UnreachableTime || time.Since(begun) > c.Duration("timeout") {
 			return exit.Errorf(exit.Timeout, "", "%s", m.Waiting)
 		}
 	}
@@ -138,7 +138,7 @@ func fetchMoves(ctx context.Context, c *cli.Context, a *api.Client, queue string
 }
 
 func listMoves(c *cli.Context, queue string) error {
-	return api.WithTimeout(c, min(c.Duration("timeout"), moveTime), func(ctx context.Context, a *api.Client) error {
+	return api.WithTimeout(c, min(c.Duration("timeout"), api.BatchTime), func(ctx context.Context, a *api.Client) error {
 		moves, err := fetchMoves(ctx, c, a, queue)
 		if err != nil {
 			return err
@@ -149,7 +149,7 @@ func listMoves(c *cli.Context, queue string) error {
 
 func stopMoves(c *cli.Context, queue string) error {
 	name := c.String("name")
-	return api.WithTimeout(c, min(c.Duration("timeout"), moveTime), func(ctx context.Context, a *api.Client) error {
+	return api.WithTimeout(c, min(c.Duration("timeout"), api.BatchTime), func(ctx context.Context, a *api.Client) error {
 		moves, err := fetchMoves(ctx, c, a, queue)
 		if err != nil {
 			return err

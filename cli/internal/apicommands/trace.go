@@ -88,7 +88,7 @@ func tracePath(c *cli.Context, name string) string {
 // callTrace sends a request about one trace.
 func callTrace(c *cli.Context, name, method, suffix string, body, answer any) error {
 	const release = "; the broker must run release 0.5.0 or later"
-	err := askPatiently(c, time.Now(), method, tracePath(c, name)+suffix, body, answer)
+	err := api.CallPatiently(c, time.Now(), method, tracePath(c, name)+suffix, body, answer)
 	if method == http.MethodPut {
 		return exit.IfNotFound(err, "see mirrormq vhost list"+release, "can't trace in vhost %q", c.String("vhost"))
 	}

@@ -29,6 +29,8 @@ const (
 	defaultBrowsed, maxBrowsed = 50, 1000
 	// defaultPayload is the number of body bytes shown by default.
 	defaultPayload, maxPayload = 50_000, 2 << 20
+	// maxBrowsedBytes bounds a list of several messages as JSON, because a longer answer can't pass between brokers.
+	maxBrowsedBytes = 3 << 20
 	// browseTime is the timeout for browsing. A request times out if the queue has no leader, for example.
 	browseTime = 5 * time.Second
 )
@@ -110,18 +112,37 @@ func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, ar
 	if query.Get("truncate") == "" {
 		payload, payloadErr = defaultPayload, nil
 	}
-	if afterErr != nil || countErr != nil || count > maxBrowsed || payloadErr != nil || payload < 0 {
-		badRequest(w, fmt.Sprintf("after: want a message id; count: want 1 to %d; truncate: want a number of bytes", maxBrowsed))
+	skip, skipErr := strconv.ParseUint(cmp.Or(query.Get("skip"), "0"), 10, 31)
+	if cmp.Or(afterErr, countErr, payloadErr, skipErr) != nil || count > maxBrowsed || payload < 0 {
+		badRequest(w, fmt.Sprintf("after: want a message id; count: want 1 to %d; truncate and skip: want a number of bytes", maxBrowsed))
 		return
 	}
 	queue := apitypes.QueueName{Vhost: args[0], Name: args[1]}
-	selected.Match = query.Get("match")
+	selected.Match, selected.Skip = query.Get("match"), int(skip)
 	found, part, err := s.source.Browse(ctx, viewerOf(r).id, queue, selected, count, min(payload, maxPayload))
 	shown := make([]apitypes.BrowsedMessage, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
 		shown[i], err = browsedView(&found[i], part.Tag)
 	}
-	writeResult(w, err, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next), QueueTag: part.QueueTag})
+	if err != nil {
+		writeFailure(w, err)
+		return
+	}
+	writeBrowsed(w, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next), QueueTag: part.QueueTag})
+}
+
+// writeBrowsed leaves the last messages to the next request if the answer would be too long. The store can't foresee
+// that, because a byte of a body takes up to six as JSON.
+func writeBrowsed(w http.ResponseWriter, page apitypes.Browsed) {
+	text := marshal(page)
+	for len(text) > maxBrowsedBytes && len(page.Messages) > 1 {
+		kept := len(page.Messages) / 2
+		page.Looked -= len(page.Messages) - kept
+		page.Messages, page.Next = page.Messages[:kept], &page.Messages[kept-1].ID
+		text = marshal(page)
+	}
+	setJSONHeaders(w)
+	_, _ = w.Write(text) // An error means that the client is gone.
 }
 
 // messageID parses a message id. It returns 0 for "".

@@ -96,6 +96,8 @@ type Selection struct {
 	Since int64
 	// StreamOnly refuses another type of queue. Set it if After is an offset, or with Since.
 	StreamOnly bool
+	// Skip makes Browse treat each body as if it began behind this many bytes. Match still reads all of it.
+	Skip int
 }
 
 // Part reports the progress of one request.
@@ -118,6 +120,7 @@ func (s *Store) Browse(ctx context.Context, q *topology.Queue, wanted Selection,
 	}
 	size := 0
 	keep := func(m *queue.Browsed, content *entry.Content) bool {
+		content.Body = content.Body[min(wanted.Skip, len(content.Body)):]
 		one := Message{Browsed: *m, Content: clone(content, bytes), Size: len(content.Body), InStream: q.IsStream()}
 		size += len(one.Body) + len(one.Properties)
 		list = append(list, one)

@@ -1,0 +1,39 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/base"
+)
+
+const (
+	// UnreachableTime is how long a command keeps asking while no broker responds.
+	UnreachableTime = 15 * time.Second
+	// BatchTime is the timeout of one request for a queue's messages. It is long enough for a queue to have no leader
+	// for several seconds.
+	BatchTime = 40 * time.Second
+	// repeatPause is the pause before CallPatiently repeats a request.
+	repeatPause = 500 * time.Millisecond
+)
+
+// CallPatiently is like Call. If a queue has no leader or no broker responds, it repeats the request for up to
+// UnreachableTime, unless --timeout has passed since begun.
+func CallPatiently(c *cli.Context, begun time.Time, method, path string, body, answer any) error {
+	ctx, cancel := context.WithDeadline(c.Context, begun.Add(c.Duration("timeout")))
+	defer cancel()
+	for first := time.Now(); ; {
+		err := WithTimeout(c, BatchTime, func(ctx context.Context, a *Client) error {
+			return a.Do(ctx, method, path, body, answer)
+		})
+		if !exit.HasCode(err, exit.Connect, exit.Timeout) || time.Since(first) > UnreachableTime {
+			return err
+		}
+		if base.Sleep(ctx, repeatPause) != nil {
+			return err
+		}
+	}
+}
