@@ -71,7 +71,7 @@ func TestNoCutSpansAnElection(t *testing.T) {
 func TestACutNeedsBothReadingsOfAllGroups(t *testing.T) {
 	for name, change := range map[string]func(*testBroker, reading, *answer){
 		"a group is added": func(b *testBroker, r reading, _ *answer) {
-			if r.Proves {
+			if !r.Proves {
 				b.changeMembers(func(m *memberlist.Members) { m.Groups = append(m.Groups, m.Groups[1]) })
 			}
 		},
