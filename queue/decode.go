@@ -74,7 +74,7 @@ type Op struct {
 	Ranges      []entry.Range
 	UpTo        entry.MessageID   // Purge, Reserve, Carried; Copy: the message's id
 	IfEmpty     bool              // Delete
-	Cancel      bool              // EndDelays
+	DelayEnd    DelayEnd          // EndDelays
 	Reason      Reason            // Return
 	Session     entry.SessionID   // AddRecipient, RemoveRecipient
 	Lifetime    time.Duration     // EnqueueExpiring, Sweep
@@ -412,7 +412,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	case Due:
 		op.Limit = int(r.AtMost(maxDueLimit))
 	case EndDelays:
-		op.Cancel, op.Ranges = r.AtMost(1) == 1, b.readRanges()
+		op.DelayEnd, op.Ranges = DelayEnd(r.AtMost(uint64(ReleaseIfRoom))), b.readRanges()
 	case Remember:
 		op.seen, op.Number = readSeenKeys(r, op.Queue), r.Uint64()
 	case Sweep:

@@ -3,7 +3,6 @@ package queue
 import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
-	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 // This file lets operators list, cancel and release messages that wait for a time: those that were published with a
@@ -48,11 +47,20 @@ func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {
 	return FirstDelayed - 1
 }
 
-// AppendEndDelays appends an op that removes the delayed and paused messages in the ranges if cancel is
-// set, and otherwise makes them ready in id order. The op ignores all other messages, and its result
-// has the number of the changed ones. Brokers understand the op from format level 4 on.
-func AppendEndDelays(dst []byte, q entry.QueueID, cancel bool, ranges []entry.Range) []byte {
-	return appendRanges(varint.AppendFlags(appendOp(dst, EndDelays, q), cancel), ranges)
+// DelayEnd says how an op EndDelays ends the delay of its messages. The values are stored in the log.
+type DelayEnd uint8
+
+// The ways to end a delay. Brokers understand ReleaseIfRoom from format level 8 on.
+const (
+	ReleaseAll    DelayEnd = iota // make the messages ready in id order
+	CancelAll                     // remove them
+	ReleaseIfRoom                 // like ReleaseAll, but stop with the result Full before the queue would drop a message
+)
+
+// AppendEndDelays appends an op for the delayed and paused messages in the ranges. The op ignores all other
+// messages, and its result has the number of the changed ones.
+func AppendEndDelays(dst []byte, q entry.QueueID, how DelayEnd, ranges []entry.Range) []byte {
+	return appendRanges(append(appendOp(dst, EndDelays, q), byte(how)), ranges)
 }
 
 // endDelays applies the op EndDelays.
@@ -65,27 +73,54 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, Code: Relocating})
 		return
 	}
-	var n uint64
-	for _, r := range op.Ranges {
-		// Collect the ids first, because the tables must not change while they are browsed.
-		var ids []entry.MessageID
-		m.BrowseDelayed(q.id, r.First, func(one Browsed) bool {
+	// Collect the ids first, because the tables must not change while they are browsed.
+	ids := m.delayedIn(q.id, op.Ranges)
+	result := OpResult{Op: ordinal, Kind: EndDelays}
+	for _, id := range ids {
+		if op.DelayEnd == ReleaseIfRoom && q.dropsForRelease(id) {
+			result.Code = Full
+			break
+		}
+		m.endDelay(q, id, op.DelayEnd == CancelAll, fx)
+		result.N++
+	}
+	if op.DelayEnd == CancelAll {
+		fx.noteRemoved(q.id, figures.Purged, result.N)
+	}
+	fx.ops = append(fx.ops, result)
+	fx.DueChanged = append(fx.DueChanged, q.id)
+	m.current.touch(q, fx)
+}
+
+// delayedIn returns the ids of a queue's delayed and paused messages in the ranges.
+func (m *Machine) delayedIn(q entry.QueueID, ranges []entry.Range) (ids []entry.MessageID) {
+	for _, r := range ranges {
+		m.BrowseDelayed(q, r.First, func(one Browsed) bool {
 			if one.ID <= r.Last {
 				ids = append(ids, one.ID)
 			}
 			return one.ID < r.Last
 		})
-		for _, id := range ids {
-			m.endDelay(q, id, op.Cancel, fx)
-		}
-		n += uint64(len(ids))
 	}
-	if op.Cancel {
-		fx.noteRemoved(q.id, figures.Purged, n)
+	return ids
+}
+
+// dropsForRelease reports whether the queue could drop a message if this delayed or paused one became ready. As in
+// lacksRoom, the unacked messages count too. So do the bytes of all paused messages.
+func (q *queueState) dropsForRelease(id entry.MessageID) bool {
+	if !q.settings.DropsHead() {
+		return q.settings.ExpiresAtOnce()
 	}
-	fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: EndDelays, N: n})
-	fx.DueChanged = append(fx.DueChanged, q.id)
-	m.current.touch(q, fx)
+	after := totals{uint64(q.messages.live) + 1, q.bodyBytes}
+	if q.retries != nil {
+		after.messages -= uint64(q.retries.ends.live)
+	}
+	if id >= FirstDelayed {
+		r, _ := q.delayed.messages.get(uint64(id))
+		details, _ := q.delayed.details.get(uint64(id))
+		after.bytes += uint64(details.bodySizeOr(r.size))
+	}
+	return q.settings.ExpiresAtOnce() || q.raised.exceededBy(&q.settings, after)
 }
 
 // endDelay cancels or releases one delayed or paused message.

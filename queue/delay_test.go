@@ -145,7 +145,7 @@ func TestDelayedMessagesOfARelocatedQueueBecomeDueOnlyOnce(t *testing.T) {
 	old.apply(time.Second, AppendDepart(nil, 1, 0))
 	next.apply(time.Second, append(adopt, carried...))
 	for _, s := range []*side{old, next} {
-		fx := s.apply(time.Second, AppendEndDelays(nil, 1, true, one(FirstDelayed)))
+		fx := s.apply(time.Second, AppendEndDelays(nil, 1, CancelAll, one(FirstDelayed)))
 		if got := fx.Results[0].Ops[0]; got.Code != Relocating {
 			t.Errorf("cancelling during the relocation gave %+v, want a refusal", got)
 		}

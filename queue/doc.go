@@ -225,7 +225,7 @@
 //	Carried              35 | queue(8) | number(8) | up to(v)
 //	DelayedArrived       36 | queue(8)
 //	Sweep                37 | queue(8) | limit(v) | TTL in ms(v)
-//	EndDelays            38 | queue(8) | cancel(1) | ranges
+//	EndDelays            38 | queue(8) | DelayEnd(1) | ranges
 //	Dated                39 | delay in ms(v) | stamp(v) | due in ms, or 0(v) | as after an op 29
 //	Tracked              40 | stream(8) | settled(v) | an op 10 or 19
 //	Append               41 | queue(8) | name size(v) | name | entries(v) |

@@ -92,7 +92,7 @@ func featureOps() [][]byte {
 		AppendAnnotate(nil, 7, 1, annotation("x-a", "\x41")),
 		AppendCarried(AppendDepart(nil, 9, 0), 9, 0, FirstDelayed),
 		AppendDelayedArrived(nil, 6),
-		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, true, one(FirstDelayed+1)), 4, false, one(FirstDelayed+2)),
+		AppendEndDelays(AppendEndDelays(delayedOps(2, time.Hour, 4), 4, CancelAll, one(FirstDelayed+1)), 4, ReleaseIfRoom, one(FirstDelayed+2)),
 	}, streamOps()...)
 }
 

@@ -162,3 +162,28 @@ func TestAMovedMessageIsADuplicateOnlyInTheQueueThatGotIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAReleaseStopsBeforeTheQueueWouldDrop(t *testing.T) {
+	for name, row := range map[string]struct {
+		settings Settings
+		released uint64
+		code     Code
+	}{
+		"no limit":         {Settings{}, 5, OK},
+		"a length":         {Settings{LimitsLength: true, MaxLength: 3}, 2, Full},
+		"a size":           {Settings{LimitsBytes: true, MaxBytes: 5}, 3, Full},
+		"a refusing queue": {Settings{LimitsLength: true, MaxLength: 7, Overflow: RejectPublish}, 5, OK},
+		"a TTL of 0":       {Settings{Expires: true}, 0, Full},
+	} {
+		s := sideWith(row.settings)
+		s.apply(1, delayedOps(5, time.Hour, 1))
+		if !row.settings.Expires {
+			s.apply(1, enqueueText(nil, "aa", 1))
+		}
+		all := []entry.Range{{First: FirstDelayed, Last: FirstDelayed + 4}}
+		got := s.apply(1, AppendEndDelays(nil, 1, ReleaseIfRoom, all)).Results[0].Ops[0]
+		if dropped := s.dropExcess(); got.N != row.released || got.Code != row.code || dropped > 0 {
+			t.Errorf("%s: the result is %+v, with %d dropped; want %d released, the code %v, and none dropped", name, got, dropped, row.released, row.code)
+		}
+	}
+}

@@ -214,7 +214,11 @@ func (w *delayWorld) endDelays() {
 	})
 	cancel, n := w.random.IntN(2) == 0, 1+w.random.IntN(len(ids))
 	first := w.random.IntN(len(ids) - n + 1)
-	op := AppendEndDelays(nil, delayQueue, cancel, []entry.Range{{First: 0, Last: FirstDelayed - 1}, {First: ids[first], Last: ids[first+n-1]}})
+	how := ReleaseAll
+	if cancel {
+		how = CancelAll
+	}
+	op := AppendEndDelays(nil, delayQueue, how, []entry.Range{{First: 0, Last: FirstDelayed - 1}, {First: ids[first], Last: ids[first+n-1]}})
 	w.apply(slices.Concat(op, op))
 	var removed []Removed
 	if cancel {

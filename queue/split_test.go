@@ -16,7 +16,7 @@ func TestWhichOpsNameTheirQueue(t *testing.T) {
 			letter(Death{1, 1, 1}, 0, 2), enqueueText(AppendRestored(nil, new(Backlogged)), "a", 2),
 			AppendSettle(AppendSettle(nil, 1, one(1)), 2, one(1)), AppendSettleIfStored(nil, 2, one(1)), AppendRequeue(nil, 2, one(1)),
 			AppendReturn(nil, 2, Nacked, one(1)), AppendAnnotate(nil, 2, 1, annotation("x-a", "\x41")),
-			AppendEndDelays(nil, 2, true, one(FirstDelayed)), AppendDeleteOwn(nil, 2, 1), AppendRemember(nil, &SeenKeys{Queue: 2}, 0),
+			AppendEndDelays(nil, 2, CancelAll, one(FirstDelayed)), AppendDeleteOwn(nil, 2, 1), AppendRemember(nil, &SeenKeys{Queue: 2}, 0),
 		},
 		false: {
 			nil, enqueueText(nil, "a", 1, 3), AppendSettle(nil, 1, one(2)), enqueueText(AppendRelocated(nil, 1, 0, false), "a", 2),

@@ -179,7 +179,7 @@ func TestTheMessagesThatACatchUpHasRemovedComeBackOnce(t *testing.T) {
 	}{
 		"an ack":          {tailAck(1), []string{"a", "b", "needed", "later", "soon", "never"}},
 		"a due message":   {AppendDue(nil, 1, 10), []string{"a", "b", "needed", "later", "soon", "never"}},
-		"a cancellation":  {AppendEndDelays(nil, 1, true, []entry.Range{{First: FirstDelayed + 1, Last: FirstDelayed + 1}}), []string{"a", "b", "needed", "later", "soon", "never"}},
+		"a cancellation":  {AppendEndDelays(nil, 1, CancelAll, []entry.Range{{First: FirstDelayed + 1, Last: FirstDelayed + 1}}), []string{"a", "b", "needed", "later", "soon", "never"}},
 		"the queue's end": {AppendDelete(nil, 1, false), []string{"a", "b", "needed", "soon", "never"}},
 	} {
 		l := newTailLog(t, limited, tailPublish(nil, "a"), tailPublish(nil, "b"), delayed(time.Millisecond, "soon"), delayed(time.Hour, "never"))

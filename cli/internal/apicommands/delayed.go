@@ -90,10 +90,8 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 	if !request.SelectsOneWay() {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}
-	if verb == "release" {
-		defer watchDrops(c, queue).warn(verb)
-	}
 	var total uint64
+	var limits string // of a queue that has no room
 	for more := true; more; {
 		var part apitypes.DelaysEnded
 		if err := api.CallPatiently(c, time.Now(), http.MethodPost, path, &request, &part); err != nil {
@@ -102,12 +100,18 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 			}
 			return noSuchQueue(c, err)
 		}
-		if total, more = total+part.Messages, part.Next != nil; more {
+		total += part.Messages
+		limits, more = part.Full, part.Next != nil
+		if more {
 			request.After, request.Until = *part.Next, part.Until
 		}
 	}
 	if err := ui.Report(c, map[string]uint64{"messages": total}, "%s %s", ui.Plural(total, "message"), done); err != nil {
 		return err
+	}
+	if limits != "" {
+		return exit.Errorf(exit.Undelivered, "make room or raise the limit, and run the command again",
+			"queue %q has %s, and no room for more; the other messages stay delayed", queue, limits)
 	}
 	if ids := slices.Compact(slices.Sorted(slices.Values(request.IDs))); total < uint64(len(ids)) {
 		return exit.Errorf(exit.NotFound, "", "%d of the messages were no longer delayed", uint64(len(ids))-total)

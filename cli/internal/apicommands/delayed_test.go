@@ -30,3 +30,15 @@ func TestDelayedMessagesAreListedCancelledAndReleased(t *testing.T) {
 	}
 	run("get q").WantOut(t, "first\n")
 }
+
+func TestAReleaseStopsAtAFullQueue(t *testing.T) {
+	t.Parallel()
+	_, api := clitest.StartBroker(t)
+	run := func(line string) clitest.Result { return clitest.Shell{URL: api}.Run(t, "", strings.Fields(line)...) }
+	run("queue declare short --max-length 5").Want(t, exit.OK)
+	run("publish short m --delay 2h --count 7").Want(t, exit.OK)
+	run("delayed release short --all").Want(t, exit.Undelivered, "max-length 5", "stay delayed")
+	run("consume short").Want(t, exit.OK, "5 messages acknowledged")
+	run("delayed release short --all").Want(t, exit.OK)
+	run("consume short").Want(t, exit.OK, "2 messages acknowledged")
+}

@@ -74,7 +74,7 @@ func restore(c *cli.Context, path string) error {
 		return err
 	}
 	for _, d := range restored.Dropped {
-		warnDropped(c, d.Vhost, d.Queue, d.Messages, "restore", d.Reason)
+		ui.Say(c, "warning: queue %q in vhost %q dropped %s during the restore: %s", d.Queue, d.Vhost, ui.Plural(d.Messages, "message"), d.Reason)
 	}
 	warnOfGaps(c, restored.Gaps)
 	more := devicesInWords(restored.Sessions, restored.Retained)

@@ -110,4 +110,6 @@ type DelaysEnded struct {
 	Messages uint64  `json:"messages"`
 	Next     *string `json:"next"`  // value of "after" for the next request; null at the end
 	Until    string  `json:"until"` // pass it with the next request, which then spares the messages published since
+	// Full describes the queue's limits, if a release has stopped because the queue had no room.
+	Full string `json:"full,omitempty"`
 }

@@ -111,6 +111,7 @@ import (
 //	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoints 13 and 14
 //	8   release 0.8.0:
 //	    the op queue.Limited, and the raised limits of a queue in a checkpoint
+//	    queue.ReleaseIfRoom in the op queue.EndDelays
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.

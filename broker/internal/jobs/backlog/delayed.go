@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -70,6 +71,10 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	case g == nil:
 		return apitypes.DelaysEnded{}, ErrNotHere
 	}
+	how, err := s.delayEnd(q, cancel)
+	if err != nil {
+		return apitypes.DelaysEnded{}, err
+	}
 	ctx, stop := context.WithTimeoutCause(ctx, confirmTime, errUndecided)
 	defer stop()
 	_, last, err := g.Operator.BrowseDelayed(ctx, q.ID, 0, 1)
@@ -80,12 +85,31 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	if err != nil {
 		return done, err
 	}
-	result, err := g.Delays.End(ctx, q.ID, cancel, idRanges(ids))
+	result, err := g.Delays.End(ctx, q.ID, how, idRanges(ids))
 	done.Messages = result.N
-	if err == nil && result.Code != queue.OK {
+	switch {
+	case err != nil, result.Code == queue.OK:
+	case result.Code == queue.Full:
+		done.Next, done.Full = nil, queueargs.DescribeLimits(queueargs.Settings(q))
+	default:
 		err = gateway.ErrMoved // If the queue was deleted instead, the next attempt says so.
 	}
 	return done, err
+}
+
+// delayEnd chooses a way to end delays that pushes no message out of the queue.
+func (s *Store) delayEnd(q *topology.Queue, cancel bool) (queue.DelayEnd, error) {
+	settings := queueargs.Settings(q)
+	switch {
+	case cancel:
+		return queue.CancelAll, nil
+	case s.Metadata.FormatLevel() >= topology.LimitRuleLevel:
+		return queue.ReleaseIfRoom, nil
+	case settings.MayDiscardNew():
+		return 0, apitypes.Refused("queue '%s' has %s, so a release could discard messages until all brokers are upgraded to format level %d",
+			q.Name, queueargs.DescribeLimits(settings), topology.LimitRuleLevel)
+	}
+	return queue.ReleaseAll, nil
 }
 
 // selectDelayed returns the ids of the next batch. The argument "last" is the default of r.Until.

@@ -115,15 +115,14 @@ func (d *Delays) afterDue(f func()) {
 	f()
 }
 
-// End ends the delay of the given messages ahead of time. It removes them if the flag "cancel" is set, and otherwise
-// makes them ready. It returns the result of that op: see queue.AppendEndDelays. After an error, the op may still be
-// applied. Safe from any goroutine.
-func (d *Delays) End(ctx context.Context, q entry.QueueID, cancel bool, ids []entry.Range) (queue.OpResult, error) {
+// End ends the delay of the given messages ahead of time. It returns the result of that op: see
+// queue.AppendEndDelays. After an error, the op may still be applied. Safe from any goroutine.
+func (d *Delays) End(ctx context.Context, q entry.QueueID, how queue.DelayEnd, ids []entry.Range) (queue.OpResult, error) {
 	done := make(chan raftgroup.Outcome, 1)
 	propose := func() {
 		d.proposed = true
 		d.replica.Loop.SubmitInternal(&raftgroup.Submission{
-			Ops: queue.AppendEndDelays(raftgroup.TakeOps(), q, cancel, ids), OnApplied: []func(){d.dueApplied},
+			Ops: queue.AppendEndDelays(raftgroup.TakeOps(), q, how, ids), OnApplied: []func(){d.dueApplied},
 			Done: func(o raftgroup.Outcome) { done <- o.Clone() },
 		})
 	}

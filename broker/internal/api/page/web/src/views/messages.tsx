@@ -265,12 +265,15 @@ function EndDelays(props: { verb: Ending; path: string; ids: string[]; match: st
     const selection = ids.length > 0 ? { ids } : match ? { match } : { all: true };
     let total = 0;
     for (let from: object | undefined = {}; from; ) {
-      const part: { messages: number; next: string | null; until: string } = await call(
+      const part: { messages: number; next: string | null; until: string; full?: string } = await call(
         "POST",
         `${path}/${verb.toLowerCase()}`,
         { ...selection, ...from },
       );
       total += part.messages;
+      if (part.full) {
+        throw new Error(`Released ${plural(total, "message")}. The others stay delayed: the queue has ${part.full}.`);
+      }
       from = part.next ? { after: part.next, until: part.until } : undefined;
     }
     tell(`${cancel ? "Cancelled" : "Released"} ${plural(total, "message")}.`);
