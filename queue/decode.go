@@ -406,7 +406,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	case HandOver:
 		op.Number, op.settings, op.arrival = r.Uint64(), r.Take(r.AtMost(maxSettings)), r.Bytes()
 	case Return:
-		op.Reason, op.Ranges = Reason(r.AtMost(uint64(Released))), b.readRanges()
+		op.Reason, op.Ranges = Reason(r.AtMost(uint64(SetAside))), b.readRanges()
 	case Carried:
 		op.Number, op.UpTo = r.Uint64(), entry.MessageID(r.AtMost(maxDelayedID))
 	case Due:

@@ -16,7 +16,7 @@ type Delivery struct {
 	Ref        entry.Ref
 	Deliveries uint32 // how many times the message was requeued before
 	// Acquired counts all returns of the message to its queue, whereas Deliveries leaves some reasons out: see Reason.
-	// It is 0 until the message returns to a queue with delayed retry, or for the reason TimedOut or Released. Until
+	// It is 0 until the message returns to a queue with delayed retry, or for a blameless reason, such as Released. Until
 	// then, Deliveries has counted all returns.
 	Acquired    uint16
 	Redelivered bool

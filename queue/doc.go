@@ -410,10 +410,10 @@
 //
 // # Delayed retry
 //
-// In a queue with Settings.Retry, a Requeue or a Return may make a message pause. The message keeps its
-// id and its place, but is neither ready nor unacked. The pause begins at the batch's time, and the
-// op Due ends it. A message above its delivery limit doesn't pause. The delivery count of such a
-// queue counts only failures (see Reason), so a second table counts all returns.
+// In a queue with Settings.Retry, a Requeue or a Return may make a message pause. A Return with the reason SetAside
+// (5, from format level 8 on) does so in any queue. The message keeps its id and its place, but is neither ready nor
+// unacked. The pause begins at the batch's time, and the op Due ends it. A message above its delivery limit doesn't
+// pause. The delivery count leaves some returns out (see Reason), so a second table counts all returns.
 //
 // The settings' field (tag 12) and the section of a checkpoint (tag 2) have these layouts:
 //

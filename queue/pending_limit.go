@@ -7,9 +7,9 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 // ten times as much as a message. A memory alarm doesn't stop that growth, because an alarm must not stop
 // consumers. So the dispatcher limits this memory, which it calls pending.
 //
-// At the limit, a queue with delayed retry delivers nothing until some pauses end or some messages leave. A queue
-// that is ordered by key adds no messages to its lines. It still delivers the messages that are already in lines,
-// because a line is freed only when its messages are gone.
+// At the limit, a queue with delayed retry, or with messages that are set aside, delivers nothing until some pauses end
+// or some messages leave. A queue that is ordered by key adds no messages to its lines. It still delivers the messages
+// that are already in lines, because a line is freed only when its messages are gone.
 
 // leastPendingBytes is how much each queue may use even at the limit. So one queue can't stop the others.
 const leastPendingBytes = 64 << 10
@@ -51,6 +51,8 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 	bytes := dq.linesBytes()
 	if dq.state.settings.Retry.Enabled() {
 		bytes += int64(dq.owners.live) * pauseBytes // Unacked messages count, because one nack can pause them all.
+	} else {
+		bytes += int64(dq.paused) * pauseBytes // These messages are set aside.
 	}
 	use.bytes += bytes - dq.pendingBytes
 	dq.pendingBytes = bytes
@@ -87,5 +89,6 @@ func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 // awaitsRoom reports whether the limit holds back the next message of a queue that is not ordered by
 // key. For a queue that is ordered by key, Dispatcher.nextFor checks the limit.
 func (use *pendingUse) awaitsRoom(dq *dispatchQueue) bool {
-	return dq.state.settings.Retry.Enabled() && dq.order == nil && !use.hasRoom(dq)
+	pauses := dq.state.settings.Retry.Enabled() || dq.paused > 0
+	return pauses && dq.order == nil && !use.hasRoom(dq)
 }

@@ -27,6 +27,10 @@ type Retry struct {
 	Multiplier uint32
 }
 
+// asideRetry gives the pauses for the Reason SetAside, in any queue. They grow, so that many such messages can't keep a
+// consumer from later ones. Every replica computes them, so only a new format level may change them.
+var asideRetry = Retry{Min: 10 * time.Second, Max: 10 * time.Minute, Multiplier: 2}
+
 // Enabled reports whether some returned messages pause.
 func (r *Retry) Enabled() bool { return r.AfterFailure || r.AfterReturn }
 
@@ -37,6 +41,8 @@ func (r *Retry) pausesAfter(why Reason) bool {
 		return r.AfterFailure
 	case Nacked, TimedOut:
 		return r.AfterReturn
+	case SetAside:
+		return true
 	}
 	return false
 }
@@ -119,20 +125,22 @@ type Reason uint8
 //	TimedOut   no                      no                   AfterReturn
 //	Lost       yes                     no                   neither
 //	Released   no                      no                   neither
+//	SetAside   no                      no                   any settings: see asideRetry
 const (
 	Failed   Reason = iota // basic.reject, or the consumer's channel was closed
 	Nacked                 // basic.nack or basic.recover
 	TimedOut               // the consumer held the message for too long
 	Lost                   // the delivery or the consumer's broker was lost
 	Released               // the message is not at fault, as when a link's channel ends
+	SetAside               // the consumer has given up on the message, and its dead letter would reach no queue
 )
 
 // isBlameless reports whether the reason leaves the delivery count unchanged, with or without delayed retry.
-func (why Reason) isBlameless() bool { return why == TimedOut || why == Released }
+func (why Reason) isBlameless() bool { return why == TimedOut || why == Released || why == SetAside }
 
 // AppendReturn is AppendRequeue with a reason. In the dispatcher and in Effects.Requeued, the op is
 // like a Requeue. Every reason marks the messages as redelivered. Reasons other than Failed need
-// format level 3, and Released needs level 4.
+// format level 3, Released needs level 4, and SetAside needs level 8.
 func AppendReturn(dst []byte, q entry.QueueID, why Reason, ranges []entry.Range) []byte {
 	if why == Failed {
 		return AppendRequeue(dst, q, ranges)

@@ -30,7 +30,7 @@ import (
 type retries struct {
 	// acquired counts how often each message has returned, since the delivery count leaves some returns out. A message
 	// is added when it returns to a queue with delayed retry, or for a blameless reason. The blameless reasons are
-	// TimedOut and Released, which never raise the delivery count.
+	// TimedOut, Released and SetAside, which never raise the delivery count.
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]
@@ -166,6 +166,9 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (p
 	if isAboveLimit || !retry.pausesAfter(why) {
 		q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
 		return false
+	}
+	if why == SetAside {
+		retry = &asideRetry
 	}
 	rt.beginPause(q, id, retry.pause(r.deliveries(), acquired))
 	return true // The length limit treats the message as unacked until the pause ends.

@@ -110,7 +110,7 @@ func (m *retryModel) step() {
 	case n < 45:
 		m.get(ready)
 	case n < 70 && len(held) > 0:
-		m.giveBack(held[m.IntN(len(held))], Reason(m.IntN(int(Released)+1)))
+		m.giveBack(held[m.IntN(len(held))], Reason(m.IntN(int(SetAside)+1)))
 	case n < 75 && len(held) > 0:
 		m.dispatcher.Settle(retryChannel, retryQueue, one(held[0]))
 		m.apply(AppendSettle(nil, retryQueue, one(held[0])))
@@ -162,13 +162,15 @@ func (m *retryModel) giveBack(id entry.MessageID, why Reason) {
 	m.dispatcher.Requeue(retryChannel, retryQueue, one(id))
 	m.apply(AppendReturn(nil, retryQueue, why, one(id)))
 	message, retry := m.messages[id], m.settings.Retry
-	message.held, message.counted = false, message.counted || retry.Enabled() || why == TimedOut || why == Released
+	message.held, message.counted = false, message.counted || retry.Enabled() || why == TimedOut || why == Released || why == SetAside
 	message.acquired++
 	if map[Reason]bool{Failed: true, Nacked: !retry.Enabled(), Lost: !retry.Enabled()}[why] {
 		message.failures++
 	}
 	if m.settings.LimitsDeliveries && message.failures > m.settings.DeliveryLimit {
 		delete(m.messages, id)
+	} else if why == SetAside {
+		message.end = m.now + int64(min(10*time.Second<<min(message.acquired-1, 6), 10*time.Minute))
 	} else if map[Reason]bool{Failed: retry.AfterFailure, Nacked: retry.AfterReturn, TimedOut: retry.AfterReturn}[why] {
 		message.end = m.now + int64(retry.pause(message.failures, message.acquired))
 	}

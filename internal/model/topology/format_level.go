@@ -112,6 +112,7 @@ import (
 //	8   release 0.8.0:
 //	    the op queue.Limited, and the raised limits of a queue in a checkpoint
 //	    queue.ReleaseIfRoom in the op queue.EndDelays
+//	    the reason queue.SetAside
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -145,6 +146,9 @@ const MoveLevel = 7
 
 // LimitRuleLevel is the format level from which an enqueue may have a queue.LimitRule.
 const LimitRuleLevel = 8
+
+// SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
+const SetAsideLevel = 8
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
