@@ -13,6 +13,9 @@ import (
 // So only a delivery that has got its tag, and awaits an ack, counts as failed. A delivery to a no-ack consumer
 // never counts as failed: it is settled once it is written. All messages are still marked as redelivered, because
 // the writer may be writing one of them during the close.
+//
+// No delivery counts as failed if the broker sends the client away, as it does when it stops or drains. No message has
+// caused that, and a rolling restart would otherwise use up the limits of all prefetched messages.
 
 // ReleaseAtClose makes the channel's close count against no message's delivery limit, as if the client had settled all
 // messages as Released. The protocol can't simply settle them that way before the close: the channel would still be
@@ -34,7 +37,7 @@ func (ch *Channel) failedDeliveries() gateway.Failed {
 		return nil
 	}
 	failed := gateway.Failed{} // A nil set would stand for all messages.
-	if ch.releases || ch.conn.isVisitor {
+	if ch.releases || ch.conn.isVisitor || ch.conn.life.sentAway.Load() {
 		return failed
 	}
 	add := func(d unackedDelivery) {
