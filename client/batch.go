@@ -100,5 +100,5 @@ func (k *consumer) callBatch(ctx context.Context, batch []*Delivery, handler Bat
 		}
 	}
 	defer catchPanic(&err)
-	return handler(ctx, slices.Clone(batch)) // The handler may sort, filter or keep its slice.
+	return readable(handler(ctx, slices.Clone(batch))) // The handler may sort, filter or keep its slice.
 }

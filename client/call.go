@@ -61,8 +61,8 @@ func (p *Producer) Call(ctx context.Context, request Message) (Message, error) {
 	select {
 	case <-c.done:
 	case <-ctx.Done():
-		p.abandon(record, context.Cause(ctx)) // This ends the call, unless its request is confirmed.
-		fail(fmt.Errorf("%w: %w", ErrNoReply, context.Cause(ctx)))
+		p.abandon(record, causeOf(ctx)) // This ends the call, unless its request is confirmed.
+		fail(fmt.Errorf("%w: %w", ErrNoReply, causeOf(ctx)))
 	}
 	if c.err != nil {
 		p.abandon(record, c.err) // A nacked request may still wait for its retry.

@@ -1,10 +1,16 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
+	"time"
 )
+
+// closeGrace is how long Close still waits for the connections after its context has ended. The broker must get their
+// close before the program exits, or the unacked deliveries would count as failed.
+const closeGrace = 100 * time.Millisecond
 
 // Client connects producers and consumers to a cluster or a single broker. Create one with Dial. It
 // is safe for concurrent use.
@@ -30,7 +36,7 @@ type Client struct {
 		producers  map[*Producer]struct{}
 		closed     bool
 	}
-	ended chan struct{} // closed when Close has finished
+	ended chan struct{} // closed when the shutdown has finished
 }
 
 // Dial takes a comma-separated list of AMQP URLs, connects to the first broker that accepts, and
@@ -118,7 +124,8 @@ func (c *Client) Stats() Stats { return c.counts.snapshot() }
 // Close shuts the client down gracefully. Consumers stop taking deliveries and wait for their
 // handlers, producers wait for pending confirms, and then the connections close. If ctx ends first,
 // Close returns ctx's error. Unconfirmed messages then fail with ErrClosed, and unacknowledged
-// deliveries are requeued. A second call waits until the first call has finished, or until the
+// deliveries are requeued. Close waits at most 100 ms longer than ctx; a connection whose broker doesn't
+// answer then ends in the background, within 3 s. A second call waits until all has ended, or until the
 // second call's ctx ends.
 func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
@@ -126,14 +133,13 @@ func (c *Client) Close(ctx context.Context) error {
 	c.mu.closed = true
 	c.mu.Unlock()
 	if first {
-		defer close(c.ended)
 		return c.shutdown(ctx)
 	}
 	select {
 	case <-c.ended:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return causeOf(ctx)
 	}
 }
 
@@ -152,6 +158,21 @@ func (c *Client) shutdown(ctx context.Context) error {
 	for _, p := range producers {
 		err = errors.Join(err, p.Close(ctx))
 	}
+	go c.disconnect(publishing, producers)
+	patience, cancel := outlast(ctx, closeGrace)
+	defer cancel()
+	select {
+	case <-c.ended:
+		return err
+	case <-patience.Done():
+		return cmp.Or(err, causeOf(ctx))
+	}
+}
+
+// disconnect closes both connections at once, and ends the shutdown. publishing may be nil.
+func (c *Client) disconnect(publishing *link, producers []*Producer) {
+	defer close(c.ended)
+	c.consuming.stop()
 	if publishing != nil {
 		publishing.close()
 	}
@@ -164,7 +185,6 @@ func (c *Client) shutdown(ctx context.Context) error {
 		c.watchers.notify(Status{Role: Publishing, State: Closed})
 	}
 	c.watchers.close()
-	return err
 }
 
 // wait waits for the WaitGroup. If ctx ends first, it returns ctx's cause.
@@ -178,6 +198,6 @@ func wait(ctx context.Context, group *sync.WaitGroup) error {
 	case <-done:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return causeOf(ctx)
 	}
 }

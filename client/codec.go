@@ -100,13 +100,13 @@ func (s *Sender[T]) SendAsync(ctx context.Context, value T) (Confirmation, error
 
 // Decode returns a Handler that decodes each body as a T and passes it to the given function.
 //
-// A body that can't be decoded gets no retry, and is not dropped. It is dead-lettered if its queue has a
-// dead-letter exchange, and otherwise set aside: see Handler.
+// A body that can't be decoded gets no retry, and is not dropped. It is dead-lettered if a queue would get
+// the dead letter, and otherwise set aside: see Handler.
 func Decode[T any](codec Codec, handle func(ctx context.Context, value T, d *Delivery) error) Handler {
 	return func(ctx context.Context, d *Delivery) error {
 		var value T
 		if err := codec.Unmarshal(d.Body, &value); err != nil {
-			return &unusableError{fmt.Errorf("client: decode a %T: %w", value, err)}
+			return &unusableError{fmt.Errorf("client: decode a %T: %w", value, readable(err))}
 		}
 		return handle(ctx, value, d)
 	}

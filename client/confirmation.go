@@ -42,7 +42,7 @@ func (c Confirmation) Wait(ctx context.Context) error {
 	case <-r.promise.done():
 		return r.err
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return causeOf(ctx)
 	}
 }
 

@@ -46,9 +46,9 @@ type ConsumerConfig struct {
 	// RetryPauses lists the pause before each retry, such as 1 s, 10 s and 1 min; each is at most 47 days.
 	// It takes the place of Retry. The message waits in the broker, so the consumer handles
 	// other messages meanwhile, and the order is lost. If the last retry fails too, the message is
-	// dead-lettered with the headers ErrorHeader and AttemptsHeader. If the queue has no dead-letter
-	// exchange, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter, and by
-	// a broker that can't tell the consumer of that lack, such as RabbitMQ.
+	// dead-lettered with the headers ErrorHeader and AttemptsHeader. If no queue would get the dead
+	// letter, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter, and by
+	// a broker that can't tell the consumer of that, such as RabbitMQ or MirrorMQ 0.7.0.
 	//
 	// A retry is a copy of the message, without its TTL, UserID and x-death history. The consumer declares
 	// the exchange mirrormq.retry.QUEUE for the copies. All consumers of the queue should set RetryPauses.
@@ -162,6 +162,8 @@ type consumer struct {
 	// The next two fields are nil without RetryPauses. held receives the deliveries of retrier.hold.
 	retrier *retrier
 	held    chan *Delivery
+	// unusable counts the messages that no retry can help, for the log.
+	unusable repeats
 	// reader is nil unless the consumer serves Client.Read.
 	reader *reader
 }
@@ -216,7 +218,7 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, leave func(), er
 // whyEnded returns ErrClosed if a consumer's context ended because the client was closed. It
 // returns nil if the application ended the context.
 func whyEnded(ctx context.Context) error {
-	if cause := context.Cause(ctx); errors.Is(cause, ErrClosed) {
+	if cause := causeOf(ctx); errors.Is(cause, ErrClosed) {
 		return ErrClosed
 	}
 	return nil
@@ -413,7 +415,7 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 			}
 		}
 		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
+			return nil, causeOf(ctx)
 		}
 		pause := pauses.pause()
 		k.logger.Debug("could not subscribe: retrying", "pause", pause, "reason", err)

@@ -191,7 +191,7 @@ func (c *Client) call(ctx context.Context, fn func(*amqp091.Channel) error) erro
 			timeout.Stop()
 		case <-ctx.Done():
 			timeout.Stop()
-			return context.Cause(ctx)
+			return causeOf(ctx)
 		case <-timeout.C:
 			return err // The connection is healthy, so a retry would not help.
 		}

@@ -148,7 +148,7 @@ func (p *Producer) openRoom(ctx context.Context, room waitingRoom) error {
 	case err == nil || isRefusal(err):
 		return err
 	case ctx.Err() != nil:
-		err = context.Cause(ctx)
+		err = causeOf(ctx)
 	}
 	if errors.Is(err, ErrClosed) {
 		return ErrClosed
@@ -169,7 +169,7 @@ func (c *Client) openRoom(ctx context.Context, room waitingRoom) error {
 	case c.opening <- struct{}{}:
 		defer func() { <-c.opening }()
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return causeOf(ctx)
 	}
 	if c.isOpen(room) {
 		return nil

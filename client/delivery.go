@@ -19,6 +19,7 @@ type Delivery struct {
 
 	subscription *subscription
 	tag          uint64
+	routingKey   string // as it was received
 	settled      bool
 	original     *Message // the message before the handler saw it; set only with RetryPauses
 }
@@ -63,10 +64,18 @@ func (d *Delivery) settleWith(how settlement, reason Headers) error {
 		s.counts.acked.Add(1)
 	case reject:
 		s.counts.rejected.Add(1)
-	case requeue, failure:
+	case requeue, failure, release:
 		s.counts.requeued.Add(1)
 	}
 	return nil
+}
+
+// receivedHeaders returns the headers without the handler's changes, as far as the consumer has kept them.
+func (d *Delivery) receivedHeaders() Headers {
+	if d.original != nil {
+		return d.original.Headers
+	}
+	return d.Headers
 }
 
 // discardIfStale reports whether the delivery's connection is gone, and counts the delivery if so. The

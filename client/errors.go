@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 
@@ -108,6 +109,31 @@ func Reject(err error) error {
 	}
 	return &rejection{err}
 }
+
+// errUnmatched matches no other error, so a search for it visits all that an error wraps.
+var errUnmatched = errors.New("client: unmatched")
+
+// readable returns an error from the user's code, unless its methods panic, as those of a nil pointer usually do. It
+// then returns a plain error. Each error from the user passes through it, because the SDK reads errors on goroutines
+// where a panic would end the program.
+func readable(err error) (safe error) {
+	if err == nil {
+		return nil
+	}
+	defer func() {
+		if value := recover(); value != nil {
+			safe = fmt.Errorf("client: an error of type %T can't be read, and may be or wrap a nil pointer: %v", err, value)
+		}
+	}()
+	_ = err.Error()
+	_ = errors.Is(err, errUnmatched)
+	_ = isUnusable(err) // This calls the methods As.
+	_ = replyOf(err)    // This reads a *BrokerError.
+	return err
+}
+
+// causeOf returns why a context has ended. The user may have chosen that error.
+func causeOf(ctx context.Context) error { return readable(context.Cause(ctx)) }
 
 // isRejection reports whether err is wrapped by Reject.
 func isRejection(err error) bool {

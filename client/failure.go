@@ -1,33 +1,41 @@
 package client
 
 import (
-	"context"
-	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
 // This file decides what becomes of a message whose last attempt has failed, and logs failures.
 
-// MirrorMQ takes two requests in the form of a passive queue.declare. docs/reference/queue-rules.md describes them.
+// MirrorMQ takes three requests in the form of a passive queue.declare. docs/reference/queue-rules.md describes them.
 const (
-	reasonsCapability  = "mirrormq_rejection_reasons"
-	rejectRequest      = "amq.mirrormq.reject"
-	deadLettersRequest = "amq.mirrormq.has-dead-letter-exchange"
+	reasonsCapability = "mirrormq_rejection_reasons"
+	rejectRequest     = "amq.mirrormq.reject"
+	giveUpRequest     = "amq.mirrormq.give-up"
+	releaseRequest    = "amq.mirrormq.release"
 )
 
-// maxErrorText is the most bytes of ErrorHeader.
-const maxErrorText = 1024
+const (
+	// maxErrorText is the most bytes of an error's text, in ErrorHeader and in the log.
+	maxErrorText = 1024
+	// logEvery is the least time between two equal log messages about messages that no retry can help.
+	logEvery = 10 * time.Second
+)
 
 // The log messages for a handler's error, by what follows it.
 const (
 	failsForever = "handler failed, and by default it is called forever while it fails, even if the queue has a " +
 		"dead-letter exchange; to end that, set RetryPauses or OnFailure: ThenDeadLetter, or give the queue a delivery limit"
 	failsAndRejects = "handler failed: the message is dead-lettered, or dropped if the queue has no dead-letter exchange"
-	failsAndStays   = "handler failed, and the queue has no known dead-letter exchange: the message stays in the queue, " +
+	failsAndDies    = "handler failed: the message goes to the queue's dead-letter exchange"
+	failsAndPauses  = "handler failed, and no queue would get the dead letter: the message stays in its queue, " +
+		"and comes again after a pause"
+	failsAndStays = "handler failed, and the queue has no known dead-letter exchange: the message stays in the queue, " +
 		"unacknowledged, until this consumer stops"
 	failsAndLoses = "handler failed, and with NoAck the message is lost"
 )
@@ -45,13 +53,18 @@ func (k *consumer) giveUp(run phases, failed []*Delivery, cause error) {
 	case !isFinal(cause) && k.requeuesForever():
 		k.logLast(failsForever, failed, cause)
 		settleAll(failed, failure)
-	case chosen || k.mayDeadLetter(run.handling, failed[0].subscription.session, cause):
-		k.logLast(failsAndRejects, failed, cause)
+	case chosen:
+		k.reject(run, failed, cause)
+	case failed[0].subscription.session.has(reasonsCapability):
+		for _, d := range failed {
+			k.deadLetterOrSetAside(run.handling, d, cause)
+		}
+	case k.mayDeadLetter(cause):
 		k.reject(run, failed, cause)
 	default:
 		k.logLast(failsAndStays, failed, cause)
 		for _, d := range failed {
-			k.setAside(d)
+			k.leaveUnacked(d)
 		}
 	}
 }
@@ -61,31 +74,24 @@ func (k *consumer) requeuesForever() bool {
 	return k.retrier == nil && k.config.OnFailure == ThenRequeue && !k.config.NoAck
 }
 
-// mayDeadLetter reports whether the consumer's queue has a dead-letter exchange. If the broker can't tell, it goes by
+// mayDeadLetter guesses whether the consumer's queue has a dead-letter exchange, for a broker that can't tell. It goes by
 // what the program has said.
-func (k *consumer) mayDeadLetter(ctx context.Context, s *session, cause error) bool {
-	if !s.has(reasonsCapability) {
-		// At the end of RetryPauses, a policy may name the exchange.
-		return !isUnusable(cause) || k.config.OnFailure == ThenDeadLetter || k.client.declared.deadLetters(k.queue)
-	}
-	var answer amqp091.Queue
-	err := onChannel(ctx, s, func(ch *amqp091.Channel) (err error) {
-		answer, err = ch.QueueDeclarePassive(deadLettersRequest, false, false, false, false, Headers{"queue": k.queue})
-		return err
-	})
-	return err == nil && answer.Messages > 0
+func (k *consumer) mayDeadLetter(cause error) bool {
+	// At the end of RetryPauses, a policy may name the exchange.
+	return !isUnusable(cause) || k.config.OnFailure == ThenDeadLetter || k.client.declared.deadLetters(k.queue)
 }
 
 // reject rejects deliveries, and tells their dead letters why if the broker allows that.
 func (k *consumer) reject(run phases, failed []*Delivery, cause error) {
+	text := failsAndRejects
+	if k.client.declared.deadLetters(k.queue) {
+		text = failsAndDies
+	}
+	k.logLast(text, failed, cause)
 	switch {
 	case failed[0].subscription.session.has(reasonsCapability):
 		for _, d := range failed {
-			reason := reasonOf(d, cause)
-			if k.retrier != nil {
-				reason[exhaustedHeader] = true // If the dead letter is sent back, its attempts begin again.
-			}
-			_ = d.settleWith(reject, reason) // If this fails, the delivery is stale and the broker redelivers the message.
+			_ = d.settleWith(reject, k.lastReason(d, cause)) // If this fails, the delivery is stale and the broker redelivers the message.
 		}
 	case k.retrier != nil:
 		k.retrier.schedule(run, failed, cause)
@@ -96,46 +102,28 @@ func (k *consumer) reject(run phases, failed []*Delivery, cause error) {
 
 // reasonOf returns the headers that say why a delivery has failed.
 func reasonOf(d *Delivery, cause error) Headers {
-	text := fmt.Sprint(cause) // Unlike cause.Error, this survives a nil pointer in the interface.
-	text = strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
-	return Headers{ErrorHeader: text, AttemptsHeader: int64(d.Attempt)}
+	return Headers{ErrorHeader: shortText(cause), AttemptsHeader: int64(d.Attempt)}
+}
+
+// lastReason returns the headers that a delivery's dead letter gains.
+func (k *consumer) lastReason(d *Delivery, cause error) Headers {
+	reason := reasonOf(d, cause)
+	if k.retrier != nil {
+		reason[exhaustedHeader] = true // If the dead letter is sent back, its attempts begin again.
+	}
+	return reason
+}
+
+// shortText returns at most maxErrorText bytes of an error's or a panic's text, as valid UTF-8.
+func shortText(value any) string {
+	text := fmt.Sprint(value)
+	return strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
 }
 
 // rejectWithReason rejects a delivery, and adds headers to its dead letter. Like a nack, it gets no answer.
 func rejectWithReason(ch *amqp091.Channel, tag uint64, reason Headers) error {
 	_, err := ch.QueueDeclarePassive(rejectRequest, false, false, false, true, Headers{"delivery-tag": int64(tag), "headers": reason})
 	return err
-}
-
-// setAside leaves a delivery unsettled until its subscription ends. A requeue would bring the message back at once, and
-// would count against the queue's delivery limit.
-func (k *consumer) setAside(d *Delivery) {
-	s := d.subscription
-	if s.aside.Add(1) == int64(k.config.Prefetch) {
-		signal(s.clogged)
-	}
-}
-
-// renew lets further messages pass when those that are set aside fill the prefetch. A consumer's prefetch can't change,
-// so a new AMQP consumer replaces the old one, and the channel keeps the old one's deliveries. The old one has no
-// credit left, so the order holds. It is cancelled second, because an auto-delete queue would otherwise end.
-func (k *consumer) renew(ctx context.Context, s *subscription) {
-	if k.config.Exclusive { // The broker would refuse a second consumer.
-		k.loudLogger().Warn("the messages that are set aside fill the prefetch, so this exclusive consumer gets no more")
-		return
-	}
-	old, tag := s.tag, k.config.Name+"-"+rand.Text()
-	deliveries, err := within(ctx, func() (<-chan amqp091.Delivery, error) {
-		deliveries, err := s.channel.Consume(k.queue, tag, false, false, false, false, k.arguments())
-		if err != nil {
-			return nil, err
-		}
-		return deliveries, s.channel.Cancel(old, false)
-	}, func(<-chan amqp091.Delivery) {})
-	if err == nil { // After an error the subscription ends, because its channel is closed or ctx has ended.
-		s.tag, s.deliveries = tag, deliveries
-		s.aside.Store(0)
-	}
 }
 
 // loudLogger returns the logger for events that must not go unnoticed, even if the client has no logger.
@@ -157,7 +145,7 @@ func about(logger *slog.Logger, deliveries []*Delivery) *slog.Logger {
 // logPanic logs the stack if a handler's error is a panic.
 func (k *consumer) logPanic(deliveries []*Delivery, err error) {
 	if caught, is := err.(*PanicError); is {
-		about(k.loudLogger(), deliveries).Error("handler panicked", "reason", caught.Value, "stack", string(caught.Stack))
+		about(k.loudLogger(), deliveries).Error("handler panicked", "reason", shortText(caught.Value), "stack", string(caught.Stack))
 	}
 }
 
@@ -167,10 +155,49 @@ func (k *consumer) logRetry(failed []*Delivery, cause error) {
 	if k.requeuesForever() {
 		text, logger = failsForever, k.loudLogger()
 	}
-	about(logger, failed).Warn(text, "last", false, "reason", cause)
+	about(logger, failed).Warn(text, "last", false, "reason", shortText(cause))
 }
 
-// logLast logs the error of a last attempt.
+// logLast logs the error of a last attempt. Messages that no retry can help often come by the thousand, so they get
+// one line for each logEvery, which has their total.
 func (k *consumer) logLast(text string, failed []*Delivery, cause error) {
-	about(k.loudLogger(), failed).Warn(text, "last", true, "reason", cause)
+	attributes := []any{"last", true, "reason", shortText(cause)}
+	if isUnusable(cause) {
+		total, due := k.unusable.add(text, len(failed), time.Now())
+		if !due {
+			return
+		}
+		attributes = append(attributes, "total", total)
+	}
+	about(k.loudLogger(), failed).Warn(text, attributes...)
+}
+
+// repeats counts events by their log message, and says when to log one. It is safe for concurrent use.
+type repeats struct {
+	mu struct {
+		sync.Mutex
+		byText map[string]repeat
+	}
+}
+
+type repeat struct {
+	total  int
+	logged time.Time
+}
+
+// add counts n events. It returns their total so far, and whether the caller should log them.
+func (r *repeats) add(text string, n int, now time.Time) (total int, due bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.byText == nil {
+		r.mu.byText = map[string]repeat{}
+	}
+	one := r.mu.byText[text]
+	one.total += n
+	due = now.Sub(one.logged) >= logEvery
+	if due {
+		one.logged = now
+	}
+	r.mu.byText[text] = one
+	return one.total, due
 }

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
+	"golang.org/x/oauth2"
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
@@ -25,39 +27,6 @@ func numbers(to chan<- int) client.Handler {
 		to <- n
 		return nil
 	})
-}
-
-// More messages than the prefetch can't be decoded, and their queue has no dead-letter exchange.
-func TestUndecodableMessagesStayAndBlockNothing(t *testing.T) {
-	t.Parallel()
-	for name, config := range map[string]client.ConsumerConfig{
-		"defaults": {}, "a prefetch of 1": {Prefetch: 1}, "ThenDeadLetter": {OnFailure: client.ThenDeadLetter},
-		"RetryPauses": {RetryPauses: []time.Duration{time.Millisecond}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			silent := quick()
-			silent.Logger = slog.New(slog.DiscardHandler)
-			c := dial(t, mirrormqtest.Start(t).URL(), silent)
-			declare(t, c, client.Queue{Name: "q", Type: client.QuorumQueue, DeliveryLimit: 1})
-			bad := slices.Repeat([]string{"no number"}, 100)
-			publish(t, c, "q", slices.Concat(bad, []string{"1"}, bad, []string{"2"})...)
-			got := make(chan int, 2)
-			stop := consume(t, c, "q", config, numbers(got))
-			if first, second := await(t, got, "the first number"), await(t, got, "the second number"); first != 1 || second != 2 {
-				t.Errorf("the handler got %d and %d, want 1 and 2", first, second)
-			}
-			testsupport.Must(t, stop())
-			if n := c.Stats().Delivered; n != 202 {
-				t.Errorf("the consumer got %d deliveries, want each of the 202 messages once", n)
-			}
-			config.UntilEmpty = true
-			testsupport.Must(t, c.Consume(deadline(t), "q", config, numbers(got)))
-			if left := len(take(t, c, "q")); left != 200 {
-				t.Errorf("BROKEN PROMISE: the queue holds %d messages, want the 200 that can't be decoded", left)
-			}
-		})
-	}
 }
 
 // Another client has declared the queue, so only the broker knows of its dead-letter exchange.
@@ -103,7 +72,8 @@ func TestOnlyTheUsersChoiceDropsAMessage(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
-			c := dial(t, mirrormqtest.Start(t).URL(), logged(t))
+			server := mirrormqtest.Start(t, mirrormqtest.HTTP())
+			c := dial(t, server.URL(), logged(t))
 			declare(t, c, client.Queue{Name: "q"})
 			publish(t, c, "q", "x")
 			p := producer(t, c, client.ProducerConfig{})
@@ -118,6 +88,7 @@ func TestOnlyTheUsersChoiceDropsAMessage(t *testing.T) {
 				}
 				return row.result
 			}))
+			endPauses(t, server, "q")
 			if left := bodies(take(t, c, "q")); left != row.left {
 				t.Errorf("the queue holds %s, want %s", left, row.left)
 			}
@@ -203,6 +174,49 @@ func TestTheBrokerRefusesAMalformedRejection(t *testing.T) {
 	}
 }
 
+// brokenCodec and brokenTokens return a nil pointer as their error.
+type (
+	brokenCodec  struct{ client.Codec }
+	brokenTokens struct{}
+)
+
+func (brokenCodec) Unmarshal([]byte, any) error    { return (*os.PathError)(nil) }
+func (brokenTokens) Token() (*oauth2.Token, error) { return nil, (*os.PathError)(nil) }
+
+func TestANilPointerInAnErrorIsAFailure(t *testing.T) {
+	t.Parallel()
+	url := mirrormqtest.Start(t).URL()
+	c := dial(t, url, logged(t))
+	deadLettered(t, c)
+	var broken *os.PathError
+	config := client.ConsumerConfig{OnFailure: client.ThenDeadLetter, Retry: client.Retry{Attempts: 2, Min: time.Millisecond}, UntilEmpty: true}
+	expect := func(attempts int64, err error) {
+		t.Helper()
+		testsupport.Must(t, err)
+		headers := next(t, c, "dead").Headers
+		if headers[client.AttemptsHeader] != attempts || !strings.Contains(fmt.Sprint(headers[client.ErrorHeader]), "nil pointer") {
+			t.Errorf("the dead letter has the headers %v, want %d attempts and an error about a nil pointer", headers, attempts)
+		}
+	}
+	for _, result := range []error{broken, fmt.Errorf("wrapped: %w", broken), client.Reject(broken), (*client.BrokerError)(nil)} {
+		publish(t, c, "work", "x")
+		expect(2, c.Consume(deadline(t), "work", config, func(context.Context, *client.Delivery) error { return result }))
+		publish(t, c, "work", "x")
+		expect(2, c.ConsumeBatches(deadline(t), "work", 1, time.Second, config, func(context.Context, []*client.Delivery) error { return result }))
+		if kind := client.KindOf(result); kind != "" {
+			t.Errorf("KindOf = %q, want none", kind)
+		}
+	}
+	publish(t, c, "work", "x")
+	expect(1, c.Consume(deadline(t), "work", config, client.Decode[int](brokenCodec{}, nil)))
+
+	ended, cancel := context.WithCancelCause(t.Context())
+	cancel(broken)
+	testsupport.Must(t, c.Consume(ended, "work", config, nil))
+	_, err := client.Dial(deadline(t), url, client.Config{Tokens: brokenTokens{}})
+	testsupport.ExpectText(t, "the error of Dial", fmt.Sprint(err), "nil pointer")
+}
+
 func panicsWithAName() { panic("no good") }
 
 // The test is not parallel, because it replaces the default logger.
@@ -221,7 +235,7 @@ func TestAPanicIsLoggedWithItsStackWithoutALogger(t *testing.T) {
 		panicsWithAName()
 		return nil
 	}))
-	if text := log.String(); strings.Count(text, "panicsWithAName") != 2 || strings.Count(text, "dead-lettered") != 1 {
+	if text := log.String(); strings.Count(text, "panicsWithAName") != 2 || strings.Count(text, "goes to the queue's dead-letter exchange") != 1 {
 		t.Errorf("the log is %q, want two stacks and one dead letter", text)
 	}
 }

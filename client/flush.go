@@ -5,7 +5,7 @@ func (k *consumer) flush() error {
 	if k.config.Flush == nil {
 		return nil
 	}
-	return k.config.Flush()
+	return readable(k.config.Flush())
 }
 
 // stop cancels a subscription for good. The acks of an open batch go first, because the cancel may delete an

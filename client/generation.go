@@ -25,7 +25,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 		select {
 		case <-g.ended:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return causeOf(ctx)
 		}
 	}
 	return nil

@@ -20,9 +20,10 @@ const abandonAfter = time.Second
 // delivery as ConsumerConfig.OnFailure says. If the error is wrapped by Reject, the consumer rejects
 // the delivery at once. If the handler has settled the delivery itself, the consumer does nothing more.
 //
-// The consumer drops no message of its own accord. If it would dead-letter one, but the queue has no
-// dead-letter exchange, it logs the error and sets the message aside: the message stays unacknowledged
-// until the consumer stops or reconnects, and later messages pass it.
+// The consumer drops no message of its own accord. If it would dead-letter one, but no queue would get
+// the dead letter, it logs the error and sets the message aside: the message stays in its queue, and later
+// messages pass it. MirrorMQ delivers it again after a pause of 10 s to 10 min. With other brokers it stays
+// unacknowledged until the consumer stops or reconnects.
 //
 // When the consumer stops, the handler's ctx stays valid for ConsumerConfig.Drain, so that the handler
 // can finish. An error that the stop has caused counts as no attempt, and the message comes again. That
@@ -132,6 +133,9 @@ func (k *consumer) drain(handling context.Context, cancel context.CancelFunc) er
 		return nil
 	}
 	cancel()
+	if k.retrier != nil {
+		k.retrier.awaitCopies()
+	}
 	late, stop := context.WithTimeout(context.Background(), abandonAfter)
 	defer stop()
 	if wait(late, &k.workers) != nil {
@@ -145,7 +149,9 @@ func (k *consumer) drain(handling context.Context, cancel context.CancelFunc) er
 func (k *consumer) handle(run phases, open []*Delivery, call BatchHandler) {
 	pauses := backoff{least: k.config.Retry.Min, most: k.config.Retry.Max}
 	for {
-		if open = slices.DeleteFunc(open, (*Delivery).discardIfStale); len(open) == 0 {
+		open = slices.DeleteFunc(open, (*Delivery).discardIfStale)
+		open = slices.DeleteFunc(open, (*Delivery).releaseIfFollower)
+		if len(open) == 0 {
 			return
 		}
 		err := call(run.handling, open)
@@ -160,7 +166,7 @@ func (k *consumer) handle(run phases, open []*Delivery, call BatchHandler) {
 			settleAll(open, ack)
 			return
 		case k.isInterrupted(run, err):
-			about(k.logger, open).Info("the consumer's stop has interrupted a handler", "reason", err)
+			about(k.logger, open).Info("the consumer's stop has interrupted a handler", "reason", shortText(err))
 			return
 		case k.retrier != nil:
 			k.retrier.fail(run, open, err)
@@ -186,7 +192,7 @@ func (k *consumer) isInterrupted(run phases, err error) bool {
 	switch {
 	case run.handling.Err() != nil:
 		return true
-	case run.caller.Err() != nil && (errors.Is(err, run.caller.Err()) || errors.Is(err, context.Cause(run.caller))):
+	case run.caller.Err() != nil && (errors.Is(err, run.caller.Err()) || errors.Is(err, causeOf(run.caller))):
 		return true
 	}
 	stopping := run.caller.Err() != nil || k.client.isClosed()
@@ -208,7 +214,7 @@ func (k *consumer) call(ctx context.Context, d *Delivery, handler Handler) (err 
 		}
 	}
 	defer catchPanic(&err)
-	return handler(ctx, d)
+	return readable(handler(ctx, d))
 }
 
 // catchPanic turns a handler's panic into its error. REQUIRES: it is called by defer.

@@ -48,7 +48,7 @@ const (
 // RabbitMQ. It returns "" for any other error, and for a cause that has no kind. It may also return "" if
 // very long names have made the broker shorten its text.
 func KindOf(err error) Kind {
-	if reply := replyOf(err); reply != nil {
+	if reply := replyOf(readable(err)); reply != nil {
 		return kindOfReply(reply)
 	}
 	return ""

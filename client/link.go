@@ -74,7 +74,7 @@ func (l *link) session(ctx context.Context) (*session, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, l.explain(context.Cause(ctx))
+			return nil, l.explain(causeOf(ctx))
 		}
 	}
 }

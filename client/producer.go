@@ -172,7 +172,7 @@ func (p *Producer) Publish(ctx context.Context, m Message) error {
 	select {
 	case <-record.done:
 	case <-ctx.Done():
-		p.abandon(record, context.Cause(ctx))
+		p.abandon(record, causeOf(ctx))
 		<-record.done
 	}
 	err, observed := record.err, record.observed
@@ -216,7 +216,7 @@ func (p *Producer) PublishBatch(ctx context.Context, messages []Message) error {
 		select {
 		case <-record.promise.done():
 		case <-ctx.Done():
-			p.abandon(record, context.Cause(ctx))
+			p.abandon(record, causeOf(ctx))
 			<-record.promise.done()
 		}
 		results[i] = record.err
@@ -277,7 +277,7 @@ func (p *Producer) accept(ctx context.Context, record *pending) error {
 		return err
 	}
 	if ctx.Err() != nil {
-		return p.notSent(context.Cause(ctx))
+		return p.notSent(causeOf(ctx))
 	}
 	record.since = time.Now()
 	m.addOptionHeaders()

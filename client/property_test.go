@@ -39,12 +39,12 @@ func TestNoCallPanicsLeaksOrLosesAMessage(t *testing.T) {
 	if count == 0 {
 		count = testsupport.Size(24, 8)
 	}
-	url := mirrormqtest.Start(t).URL()
+	server := mirrormqtest.Start(t, mirrormqtest.HTTP())
 	for seed := first; seed < first+uint64(count) && !t.Failed(); seed++ {
 		fmt.Printf("-seed %d -seeds 1\n", seed) // A panic in another goroutine would lose the test's log.
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			before := len(goroutinesOfSDK())
-			newTrial(t, url, seed).play()
+			newTrial(t, server, seed).play()
 			for begun := time.Now(); len(goroutinesOfSDK()) > before; runtime.Gosched() {
 				if time.Since(begun) > patience {
 					t.Fatalf("these goroutines outlive their client:\n%s", strings.Join(goroutinesOfSDK(), "\n\n"))
@@ -68,7 +68,7 @@ func goroutinesOfSDK() (stacks []string) {
 // trial is the run of one seed. Its queue "work" has a dead-letter queue, and "plain" has none.
 type trial struct {
 	t       *testing.T
-	url     string
+	server  *mirrormqtest.Server
 	seed    uint64
 	breaks  bool // connections break; otherwise "work" has a delivery limit, which no sound message may reach
 	network *proxy.Proxy
@@ -76,8 +76,8 @@ type trial struct {
 	ledger  ledger
 }
 
-func newTrial(t *testing.T, url string, seed uint64) *trial {
-	return &trial{t: t, url: url, seed: seed, breaks: seed%3 != 0, ledger: ledger{fates: map[string]*fate{}}}
+func newTrial(t *testing.T, server *mirrormqtest.Server, seed uint64) *trial {
+	return &trial{t: t, server: server, seed: seed, breaks: seed%3 != 0, ledger: ledger{fates: map[string]*fate{}}}
 }
 
 func (tr *trial) queue(name string) string { return fmt.Sprint(name, ".", tr.seed) }
@@ -95,14 +95,14 @@ func (tr *trial) queues() []client.Declaration {
 
 func (tr *trial) play() {
 	t := tr.t
-	admin, err := client.Dial(deadline(t), tr.url, quick())
+	admin, err := client.Dial(deadline(t), tr.server.URL(), quick())
 	testsupport.Must(t, err)
 	declare(t, admin, tr.queues()...)
 	backlog := &actor{trial: tr, random: rand.New(rand.NewPCG(tr.seed, 0)), producer: producer(t, admin, client.ProducerConfig{})}
 	backlog.publishBatch(deadline(t))
 
 	var through string
-	tr.network, through = newProxy(t, tr.url)
+	tr.network, through = newProxy(t, tr.server.URL())
 	tr.network.Rewrite(tr.newWire(rand.New(rand.NewPCG(tr.seed, 1))))
 	config := quick()
 	config.Logger = slog.New(slog.DiscardHandler)
@@ -226,7 +226,7 @@ func (l *ledger) note(body []byte, change func(*fate)) {
 // audit checks that each confirmed message is acked, dead or in its queue, and that no refused message is anywhere.
 func (tr *trial) audit() {
 	t := tr.t
-	conn, err := amqp091.Dial(tr.url)
+	conn, err := amqp091.Dial(tr.server.URL())
 	testsupport.Must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
@@ -240,6 +240,7 @@ func (tr *trial) audit() {
 		if len(missing) == 0 || t.Failed() {
 			return
 		}
+		endPauses(t, tr.server, tr.queue("plain"))
 		if time.Since(begun) > patience { // Retries and the messages of broken connections come a little later.
 			t.Fatalf("BROKEN PROMISE: these confirmed messages are not acked, and in no queue: %s", missing)
 		}

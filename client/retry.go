@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -54,6 +55,8 @@ type retrier struct {
 	*consumer
 	exchange string
 	producer *Producer
+	// copying is locked for reading from the publish of a copy until its original is settled.
+	copying sync.RWMutex
 }
 
 // newRetrier waits for the publishing connection, as a consumer waits for its own.
@@ -174,14 +177,29 @@ func (r *retrier) fail(run phases, failed []*Delivery, cause error) {
 	}
 }
 
+// awaitCopies waits until the originals of all published copies are settled. That takes at most closeTimeout.
+// REQUIRES: phases.handling has ended, so that no further copy is published.
+func (r *retrier) awaitCopies() {
+	r.copying.Lock()
+	defer r.copying.Unlock()
+}
+
 // schedule replaces failed deliveries by their copies.
 func (r *retrier) schedule(run phases, failed []*Delivery, cause error) {
+	r.copying.RLock()
+	defer r.copying.RUnlock()
+	if run.handling.Err() != nil {
+		return // The close of the subscription releases the originals.
+	}
+	// The wait for the confirms outlasts Drain. Otherwise an original would return although its copy is stored.
+	confirming, cancel := outlast(run.handling, closeTimeout)
+	defer cancel()
 	copies := make([]Message, len(failed))
 	for i, d := range failed {
 		copies[i] = r.copyOf(d, cause)
 	}
 	var refused *BatchError
-	if errors.As(r.producer.PublishBatch(run.handling, copies), &refused) {
+	if errors.As(r.producer.PublishBatch(confirming, copies), &refused) {
 		_ = r.client.call(run.taking, r.declare) // Somebody may have deleted the exchange. The next failure tries again.
 	} else {
 		refused = &BatchError{Errors: make([]error, len(failed))}

@@ -243,23 +243,29 @@ func withUser(t *testing.T, permissions string) (admin, user *client.Client) {
 	t.Helper()
 	server := mirrormqtest.Start(t, mirrormqtest.HTTP())
 	for _, put := range [][2]string{{"users/app", `{"password": "secret", "tags": ""}`}, {"permissions/%2F/app", permissions}} {
-		request, err := http.NewRequestWithContext(deadline(t), http.MethodPut, strings.TrimSuffix(server.HTTPURL(), "/")+"/api/"+put[0], strings.NewReader(put[1]))
-		if err != nil {
-			t.Fatal(err)
-		}
-		request.SetBasicAuth("guest", "guest")
-		request.Header.Set("Content-Type", "application/json")
-		request.Close = true
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = response.Body.Close()
-		if response.StatusCode >= http.StatusMultipleChoices {
-			t.Fatalf("PUT %s: %s, want success", put[0], response.Status)
-		}
+		callAPI(t, server, http.MethodPut, put[0], put[1])
 	}
 	return dial(t, server.URL(), quick()), dial(t, strings.Replace(server.URL(), "guest:guest", "app:secret", 1), logged(t))
+}
+
+// callAPI sends a request to a broker's HTTP API, as its administrator.
+func callAPI(t *testing.T, server *mirrormqtest.Server, method, path, body string) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(deadline(t), method, strings.TrimSuffix(server.HTTPURL(), "/")+"/api/"+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.SetBasicAuth("guest", "guest")
+	request.Header.Set("Content-Type", "application/json")
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = response.Body.Close()
+	if response.StatusCode >= http.StatusMultipleChoices {
+		t.Fatalf("%s %s: %s, want success", method, path, response.Status)
+	}
 }
 
 func TestARefusalNamesThePermissionsForRetries(t *testing.T) {

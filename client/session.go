@@ -102,7 +102,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
 	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {
-		err = context.Cause(ctx)
+		err = causeOf(ctx)
 	}
 	if err != nil && raw != nil {
 		_ = raw.Close() // amqp091-go leaves the socket open if the handshake got stuck.
@@ -170,7 +170,7 @@ func (s *session) pause(ctx context.Context, d time.Duration) error {
 	case <-s.done:
 	case <-over:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return causeOf(ctx)
 	}
 	return nil
 }

@@ -14,8 +14,10 @@ const (
 	ack settlement = iota
 	reject
 	requeue
-	failure  // requeues with basic.reject, which brokers count as a failed delivery
-	replaced // acks a failed message whose copy is confirmed; Stats.Acked does not count it
+	failure     // requeues with basic.reject, which brokers count as a failed delivery
+	replaced    // acks a failed message whose copy is confirmed; Stats.Acked does not count it
+	release     // requeues, and counts as no attempt; it needs reasonsCapability
+	alreadySent // the broker has settled the delivery, in answer to a request
 )
 
 // refusal is any settlement of a delivery but an ack.
@@ -136,6 +138,11 @@ func (s *settlements) failures(through uint64) (list []refusal) {
 
 func (s *settlements) refuse(r refusal) error {
 	switch {
+	case r.how == alreadySent:
+		return nil
+	case r.how == release:
+		_, err := s.channel.QueueDeclarePassive(releaseRequest, false, false, false, true, Headers{"delivery-tag": int64(r.tag)})
+		return err
 	case r.how == failure:
 		return s.channel.Reject(r.tag, true)
 	case r.reason != nil:

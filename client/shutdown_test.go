@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -203,5 +204,79 @@ func TestAStopLosesNoMessageWithNoAck(t *testing.T) {
 	}))
 	if left := len(take(t, c, "q")); handled+left != len(all) {
 		t.Errorf("BROKEN PROMISE: %d messages are handled and %d are left, want %d in all", handled, left, len(all))
+	}
+}
+
+// The copy is stored, and its confirm arrives only after Drain.
+func TestAShutdownDoublesNoRetry(t *testing.T) {
+	t.Parallel()
+	server := mirrormqtest.Start(t)
+	c := dial(t, server.URL(), quick())
+	declare(t, c, client.Queue{Name: "q"})
+	publish(t, c, "q", "x")
+	between, through := newProxy(t, server.URL())
+	ctx, stop := context.WithCancel(deadline(t))
+	defer stop()
+	config := client.ConsumerConfig{RetryPauses: []time.Duration{time.Millisecond}, Drain: time.Millisecond, Prefetch: 1}
+	handling, ended := make(chan context.Context, 1), make(chan error, 1)
+	worker := dial(t, through, logged(t))
+	go func() {
+		ended <- worker.Consume(ctx, "q", config, func(ctx context.Context, _ *client.Delivery) error {
+			between.Set(proxy.Passes, proxy.Silent)
+			handling <- ctx
+			return errors.New("no")
+		})
+	}()
+	drained := await(t, handling, "the handler").Done()
+	wait.For(t, "the copy", func() bool {
+		q, err := c.Inspect(deadline(t), "q")
+		return err == nil && q.Messages == 1
+	})
+	stop()
+	await(t, drained, "the end of Drain")
+	between.Heal()
+	testsupport.Must(t, await(t, ended, "the end of Consume"))
+	if left := bodies(take(t, c, "q")); left != "[x]" {
+		t.Errorf("the queue holds %s, want only the copy", left)
+	}
+}
+
+func TestCloseEndsWithItsContextIfTheBrokerIsSilent(t *testing.T) {
+	parallel(t)
+	between, through := newProxy(t, start(t))
+	c := dial(t, through, quick())
+	producer(t, c, client.ProducerConfig{})
+	between.Set(proxy.Silent, proxy.Silent)
+	defer between.Heal()
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	begun := time.Now()
+	err := c.Close(ctx)
+	if took := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) || took > 2500*time.Millisecond {
+		t.Errorf("Close = %v after %v, want the context's error before a connection's timeout of 3 s", err, took)
+	}
+}
+
+func TestABrokersStopCostsNoAttempt(t *testing.T) {
+	t.Parallel()
+	dir := mirrormqtest.Dir(t.TempDir())
+	for restarts := range 3 {
+		server := mirrormqtest.Start(t, dir)
+		c := dial(t, server.URL(), quick())
+		if restarts == 0 {
+			declare(t, c, client.Queue{Name: "q", Type: client.QuorumQueue, DeliveryLimit: 1})
+			publish(t, c, "q", "x")
+		}
+		held := false
+		for d, err := range c.Deliveries(deadline(t), "q", client.ConsumerConfig{UntilEmpty: true}) {
+			testsupport.Must(t, err)
+			testsupport.Must(t, server.Stop())
+			held = string(d.Body) == "x"
+			break
+		}
+		if !held {
+			t.Fatalf("BROKEN PROMISE: the message is gone after %d restarts", restarts)
+		}
+		testsupport.Must(t, c.Close(deadline(t)))
 	}
 }

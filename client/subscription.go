@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -30,7 +31,11 @@ type subscription struct {
 	counts     *counters
 	lastTag    uint64 // the tag of the newest delivery that the consumer has passed on
 
-	// aside counts the deliveries that are set aside. The channel clogged holds a token when they fill the prefetch.
+	// calling is held during a request that waits for its answer, because amqp091-go can't tell two answers apart.
+	calling sync.Mutex
+
+	followers followers
+	// aside counts the deliveries that are left unacked. The channel clogged holds a token when they fill the prefetch.
 	aside   atomic.Int64
 	clogged chan struct{}
 }
@@ -73,14 +78,18 @@ func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
 	identity := s.cutIdentity(d)
 	return &Delivery{
 		Message: newMessage(d), Queue: s.queue, Redelivered: d.Redelivered, Identity: identity, Attempt: 1,
-		subscription: s, tag: d.DeliveryTag,
+		subscription: s, tag: d.DeliveryTag, routingKey: d.RoutingKey,
 	}
 }
 
 // cancel cancels the consumer. Deliveries in flight still arrive, and then the deliveries channel
 // is closed. Received deliveries can still be settled.
 func (s *subscription) cancel() {
-	withCloseTimeout(func() { _ = s.channel.Cancel(s.tag, false) }) // Fails harmlessly if the channel is gone.
+	withCloseTimeout(func() {
+		s.calling.Lock()
+		defer s.calling.Unlock()
+		_ = s.channel.Cancel(s.tag, false) // Fails harmlessly if the channel is gone.
+	})
 }
 
 // takenBack reports whether the broker has just cancelled the subscription and requeued its
@@ -100,10 +109,17 @@ func (k *consumer) takenBack(ctx context.Context, s *subscription) bool {
 
 // empty reports whether the queue has no ready messages.
 func (s *subscription) empty(ctx context.Context) (bool, error) {
-	q, err := within(ctx, func() (amqp091.Queue, error) {
-		return s.channel.QueueDeclarePassive(s.queue, false, false, false, false, nil)
-	}, func(amqp091.Queue) {})
+	q, err := s.declarePassive(ctx, s.queue, nil)
 	return q.Messages == 0, err
+}
+
+// declarePassive sends a passive queue.declare on the subscription's channel, and waits for the answer.
+func (s *subscription) declarePassive(ctx context.Context, name string, arguments Headers) (amqp091.Queue, error) {
+	return within(ctx, func() (amqp091.Queue, error) {
+		s.calling.Lock()
+		defer s.calling.Unlock()
+		return s.channel.QueueDeclarePassive(name, false, false, false, false, arguments)
+	}, func(amqp091.Queue) {})
 }
 
 // close sends the pending acks and nacks, and closes the channel, which releases the unsettled deliveries.
@@ -111,6 +127,8 @@ func (s *subscription) close() {
 	s.settlements.close()
 	nack := !s.noAck && !s.session.has(releaseCapability)
 	withCloseTimeout(func() { // The channel may be closed already.
+		s.calling.Lock()
+		defer s.calling.Unlock()
 		if nack { // At this broker a close counts as a failure. A nack doesn't, if the queue has delayed retry.
 			_ = s.channel.Nack(0, true, true)
 		}
@@ -134,7 +152,7 @@ func withCloseTimeout(fn func()) {
 func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, error) {
 	var none T
 	if ctx.Err() != nil {
-		return none, context.Cause(ctx)
+		return none, causeOf(ctx)
 	}
 	type result struct {
 		value T
@@ -155,5 +173,5 @@ func within[T any](ctx context.Context, fn func() (T, error), drop func(T)) (T, 
 			drop(r.value)
 		}
 	}()
-	return none, context.Cause(ctx)
+	return none, causeOf(ctx)
 }

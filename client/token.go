@@ -25,7 +25,7 @@ func fetchToken(ctx context.Context, source oauth2.TokenSource) (*oauth2.Token, 
 		if token == nil && err == nil {
 			err = errors.New("it returned no token")
 		}
-		fetched <- result{token, err}
+		fetched <- result{token, readable(err)}
 	}()
 	select {
 	case r := <-fetched:
@@ -34,7 +34,7 @@ func fetchToken(ctx context.Context, source oauth2.TokenSource) (*oauth2.Token, 
 		}
 		return r.token, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("the token source: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("the token source: %w", causeOf(ctx))
 	}
 }
 

@@ -40,7 +40,7 @@ func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64
 		select {
 		case w.slots <- struct{}{}:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return causeOf(ctx)
 		case <-stopping:
 			return ErrClosed
 		case <-late.set(patience):
@@ -61,7 +61,7 @@ func (w *window) enter(ctx context.Context, stopping <-chan struct{}, size int64
 	case <-mine.ready:
 		return nil
 	case <-ctx.Done():
-		err = context.Cause(ctx)
+		err = causeOf(ctx)
 	case <-stopping:
 		err = ErrClosed
 	case <-late.set(patience):

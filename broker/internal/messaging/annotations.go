@@ -2,10 +2,8 @@ package messaging
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -41,17 +39,6 @@ func (ch *Channel) RejectAnnotated(tag uint64, a entry.Annotations) error {
 	}
 	ch.SettleAnnotated(tag, Rejected, a)
 	return nil
-}
-
-// HasDeadLetterExchange reports whether a queue would dead-letter a rejected message, by an argument or by a policy.
-// It needs the permission to read the queue.
-func (ch *Channel) HasDeadLetterExchange(name string) (bool, error) {
-	q, err := ch.Declarer.QueueFor(name, users.Read)
-	if err != nil {
-		return false, err
-	}
-	_, _, _, has := queueargs.DeadLetterExchange(q)
-	return has, nil
 }
 
 // submitAnnotations submits the buffered annotations. They must reach the group before their messages are settled. A

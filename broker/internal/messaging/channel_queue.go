@@ -39,11 +39,12 @@ type channelQueue struct {
 	window *window // enforces the consumer's prefetch; set before the first delivery
 	pace   ackPace // detects a stuck consumer; guarded by the mutex of channel.unacked
 
-	// Messages that are settled but not yet submitted, by outcome. The last three lists all go back to the queue,
+	// Messages that are settled but not yet submitted, by outcome. All lists but "acked" go back to the queue,
 	// and differ in whether that raises the delivery count: always for "requeued", never for "released", and for
 	// "nacked" unless the queue has delayed retry.
 	acked, requeued, nacked, released []entry.Range
-	rejected                          bool // channel.rejections may hold messages of this queue
+	aside                             []entry.Range // these go back like "released", and then pause
+	rejected                          bool          // channel.rejections may hold messages of this queue
 	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
 	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
@@ -168,6 +169,8 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 		s.requeued = entry.AppendID(s.requeued, message)
 	case to == Released:
 		s.released = entry.AppendID(s.released, message)
+	case to == SetAside:
+		s.aside = entry.AppendID(s.aside, message)
 	case to == Nacked:
 		s.nacked = entry.AppendID(s.nacked, message)
 	case to == Rejected && s.deadLetters():
@@ -185,7 +188,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 
 // empty reports whether there is nothing to submit.
 func (s *channelQueue) empty() bool {
-	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released) == 0 && !s.rejected
+	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released)+len(s.aside) == 0 && !s.rejected
 }
 
 // appendOps appends the ops and the settlements for the settled messages. The ops change the log, and
@@ -228,11 +231,15 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, s
 		ops = queue.AppendReturn(ops, q, queue.Released, s.released)
 		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.released, Requeued: true})
 	}
+	if len(s.aside) > 0 {
+		ops = queue.AppendReturn(ops, q, queue.SetAside, s.aside)
+		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.aside, Requeued: true})
+	}
 	if s.rejected {
 		s.channel.rejections.handOver(slot)
 	}
 	s.lastAcked = len(s.acked)
 	// The group owns the ranges now.
-	s.acked, s.refused, s.requeued, s.nacked, s.released, s.rejected = nil, nil, nil, nil, nil, false
+	s.acked, s.refused, s.requeued, s.nacked, s.released, s.aside, s.rejected = nil, nil, nil, nil, nil, nil, false
 	return ops, settlements
 }

@@ -65,6 +65,13 @@ func (u *unacked) skip() (tag uint64) {
 	return u.mu.last
 }
 
+// lastTag returns the highest tag that was given out.
+func (u *unacked) lastTag() uint64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.mu.last
+}
+
 // restore puts a delivery back when the transaction that settled it is rolled back.
 func (u *unacked) restore(tag uint64, e unackedDelivery) {
 	u.mu.Lock()

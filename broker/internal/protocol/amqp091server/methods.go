@@ -117,7 +117,7 @@ func (ch *channel) topologyMethod(ctx context.Context, m amqp.Method) error {
 		}, ch.later(m.NoWait, &amqp.ExchangeUnbindOk{}))
 	case *amqp.QueueDeclare:
 		if isReasonsRequest(m) {
-			return ch.reasonsRequest(m)
+			return ch.reasonsRequest(ctx, m)
 		}
 		return ch.Declarer.DeclareQueue(ctx, declare.QueueSpec{
 			Name: m.Queue, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: m.Arguments,

@@ -1,61 +1,64 @@
 package amqp091server
 
 import (
+	"context"
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// AMQP 0-9-1 can't say why a message is rejected, and can't tell a client whether a rejection would drop it. Two
-// requests add that. Client libraries can't send new methods, so each request is a passive queue.declare of a reserved
-// name. A publish could carry the reason too, but an alarm would block it, and all acks behind it.
+// AMQP 0-9-1 can't say why a message is rejected, and can't give a message back without blame. Three requests add that.
+// Client libraries can't send new methods, so each request is a passive queue.declare of a reserved name. A publish
+// could carry the reason too, but an alarm would block it, and all acks behind it.
+//
+// Each request settles the delivery in its argument delivery-tag. docs/reference/queue-rules.md describes them.
 const (
-	// reasonsCapability announces both requests.
+	// reasonsCapability announces the requests.
 	reasonsCapability = "mirrormq_rejection_reasons"
-	// rejectRequest rejects the delivery in the argument delivery-tag. Its dead letter gains the table in the
-	// argument headers.
+	// rejectRequest rejects the delivery. Its dead letter gains the table in the argument headers.
 	rejectRequest = "amq.mirrormq.reject"
-	// deadLettersRequest is answered with the message count 1 if the queue in the argument queue has a dead-letter
-	// exchange, and otherwise with 0.
-	deadLettersRequest = "amq.mirrormq.has-dead-letter-exchange"
+	// giveUpRequest does the same if the dead letter would reach a queue, and otherwise sets the message aside.
+	giveUpRequest = "amq.mirrormq.give-up"
+	// releaseRequest requeues the message, which counts for nothing.
+	releaseRequest = "amq.mirrormq.release"
 )
 
 func isReasonsRequest(m *amqp.QueueDeclare) bool {
-	return m.Passive && (m.Queue == rejectRequest || m.Queue == deadLettersRequest)
+	return m.Passive && (m.Queue == rejectRequest || m.Queue == giveUpRequest || m.Queue == releaseRequest)
 }
 
-// reasonsRequest answers either request.
-func (ch *channel) reasonsRequest(m *amqp.QueueDeclare) error {
+// reasonsRequest answers any of the requests.
+func (ch *channel) reasonsRequest(ctx context.Context, m *amqp.QueueDeclare) error {
+	tag, _ := amqp.Integer(m.Arguments["delivery-tag"])
+	if tag <= 0 {
+		return amqp.PreconditionFailed("%s needs a positive integer in the argument 'delivery-tag'", m.Queue)
+	}
 	answer := &amqp.QueueDeclareOk{Queue: m.Queue}
-	if m.Queue == rejectRequest {
-		return ch.replyOrFail(ch.rejectWithHeaders(m.Arguments), m.NoWait, answer)
+	if m.Queue == releaseRequest {
+		return ch.replyOrFail(ch.Settle(uint64(tag), false, messaging.Released), m.NoWait, answer)
 	}
-	queue, _ := m.Arguments["queue"].(string)
-	if queue == "" {
-		return amqp.PreconditionFailed("%s needs a queue's name in the argument 'queue'", m.Queue)
+	headers, hasHeaders := m.Arguments["headers"].(amqp.Table)
+	if !hasHeaders {
+		return amqp.PreconditionFailed("%s needs a table in the argument 'headers'", m.Queue)
 	}
-	has, err := ch.HasDeadLetterExchange(queue)
-	if has {
-		answer.MessageCount = 1
-	}
-	return ch.replyOrFail(err, m.NoWait, answer)
-}
-
-func (ch *channel) rejectWithHeaders(arguments amqp.Table) error {
-	tag, _ := amqp.Integer(arguments["delivery-tag"])
-	headers, hasHeaders := arguments["headers"].(amqp.Table)
-	if tag <= 0 || !hasHeaders {
-		return amqp.PreconditionFailed("%s needs a positive integer in the argument 'delivery-tag', and a table in 'headers'", rejectRequest)
-	}
-	annotations, err := annotationsOf(headers)
+	reason, err := annotationsOf(headers)
 	if err != nil {
 		return err
 	}
-	return ch.RejectAnnotated(uint64(tag), annotations)
+	if m.Queue == rejectRequest {
+		return ch.replyOrFail(ch.RejectAnnotated(uint64(tag), reason), m.NoWait, answer)
+	}
+	request := messaging.GiveUp{Tag: uint64(tag), Reason: reason}
+	request.RoutingKey, _ = m.Arguments["routing-key"].(string)
+	request.Headers, _ = m.Arguments["message-headers"].(amqp.Table)
+	return ch.GiveUp(ctx, request, func(g messaging.GivenUp) {
+		ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{Queue: g.GroupHeader, MessageCount: uint32(g.Fate), ConsumerCount: g.Followers})
+	})
 }
 
 // annotationsOf converts the headers of a rejection.
