@@ -102,7 +102,7 @@ func TestARetryLeavesItsOwnDeadLetters(t *testing.T) {
 	t.Parallel()
 	const n = 1500 // More than one batch.
 	b, client := startMoveBroker(t, 0)
-	client.Declare("dying", amqp091.Table{"x-max-length": int32(0), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "from"})
+	client.Declare("dying", amqp091.Table{"x-message-ttl": int32(1), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "from"})
 	fillForMove(t, b, "dying", n)
 	allAreDead := func() bool { return client.Messages("from") == n }
 	wait.For(t, "the dead letters", allAreDead)

@@ -2,6 +2,7 @@ package migration
 
 import (
 	"encoding/json"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -235,13 +236,31 @@ func TestChangesThatAreNotCopiedAreNamed(t *testing.T) {
 	}
 }
 
-// The export doesn't show the types of numbers, so an unbinding over AMQP would miss this binding.
+// hideArgumentTypes makes the old broker's API answer as RabbitMQ's does.
+func (s *sides) hideArgumentTypes() {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.old.HTTPAddr().String()})
+	proxy.ModifyResponse = func(r *http.Response) error {
+		defer r.Body.Close()
+		text, err := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(strings.NewReader(strings.ReplaceAll(string(text), "argument_types", "argument_other")))
+		return err
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Accept-Encoding")
+		proxy.ServeHTTP(w, r)
+	}))
+	s.t.Cleanup(server.Close)
+	s.source.API = "http://guest:guest@" + server.Listener.Addr().String()
+}
+
+// RabbitMQ's export doesn't show the types of numbers, so an unbinding over AMQP would miss this binding.
 func TestAnUnbindingThatMissesItsBindingIsNamed(t *testing.T) {
 	t.Parallel()
 	s := startSides(t)
+	s.hideArgumentTypes()
 	old := bt.NewClient(t, s.old)
 	old.Declare("q", nil)
-	for _, qos := range []float32{1, 2} {
+	for _, qos := range []float32{1.5, 2.5} {
 		if err := old.QueueBind("q", "a.#", "amq.topic", false, amqp091.Table{"options": amqp091.Table{"qos": qos}}); err != nil {
 			t.Fatal(err)
 		}

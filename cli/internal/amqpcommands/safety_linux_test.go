@@ -271,7 +271,7 @@ func TestUnremovedMessagesReturnAtNoCost(t *testing.T) {
 		}{
 			{`exec "$0" consume %s`, syscall.SIGKILL},
 			{`exec "$0" get %s`, syscall.SIGKILL},
-			{`exec "$0" consume %s --exec 'trap "exit 1" INT; echo started; sleep 60'`, syscall.SIGINT},
+			{`exec "$0" consume %s --exec 'trap "exit 1" INT; echo started; while sleep 0.1; do :; done; exit 1'`, syscall.SIGINT},
 		} {
 			s := startScript(t, url, fmt.Sprintf(row.text, q))
 			_, err := s.stdout.Read(make([]byte, 1))

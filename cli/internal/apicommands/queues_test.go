@@ -45,7 +45,7 @@ func TestDelaysAndDuplicatesGoFromFlagsToListsAndMetrics(t *testing.T) {
 	}
 
 	run("publish q m --count 3 --deduplication-key k").Want(t, exit.OK)
-	run("get q --requeue").Want(t, exit.OK)
+	run("consume q --exec false").Want(t, exit.Failure)
 	run("publish q m --delay 2h").Want(t, exit.OK)
 	run("publish q m --deliver-at 2200-01-01T00:00:00Z").Want(t, exit.OK)
 	const row = `LEADER +DELAYED +DUE-IN +RETRIED +DUPLICATES\n/ +q +classic +running +0 +0 .* b1 +3 +(1h5\dm|2h0m) +1 +2\n`
