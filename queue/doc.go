@@ -237,7 +237,7 @@
 //	ClaimProducer        45 | queue(8) | name size(v) | name | claim(v)
 //	AppendClaimed        46 | queue(8) | name size(v) | name | claim(v) | entries, as in Append
 //	BeginTurn            47 | queue(8) | name size(v) | name
-//	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | own turn(1)
+//	StoreInTurn          48 | queue(8) | name size(v) | name | offset(v) | epoch(v) | flags: own turn, only rises(1)
 //	WallClock            49 | 0(8) | skew in ms(z)
 //	DeleteOwn            50 | queue(8) | messages(v)
 //	Seal                 51 | queue(8) | epoch(8)

@@ -62,7 +62,7 @@ func (o *Op) readStreamOp(r *varint.Reader) {
 		o.Number = r.Uvarint()
 	case StoreInTurn:
 		o.Number, o.turn.Epoch = r.Uvarint(), r.Uvarint()
-		r.Flags(&o.turn.Own)
+		r.Flags(&o.turn.Own, &o.turn.OnlyRises)
 	case AppendClaimed:
 		o.Number = r.Uvarint()
 		o.readEntries(r)

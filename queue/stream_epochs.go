@@ -51,12 +51,15 @@ type KnownTurn struct {
 	// stored offset. The reason is that some clients store their offsets over a second connection, which is not
 	// told of new turns.
 	Own bool
+	// OnlyRises makes the stream also ignore a lower offset of the same turn. A reader that reconnects stays in its
+	// turn, and its former broker may wake up later with old acks. Brokers understand it from format level 8 on.
+	OnlyRises bool
 }
 
 // AppendStoreInTurn is like AppendStoreOffset. Effects.StaleOffsets lists the op if the stream ignores it.
 func AppendStoreInTurn(dst []byte, q entry.QueueID, name string, offset uint64, turn KnownTurn) []byte {
 	dst = binary.AppendUvarint(varint.AppendBytes(appendOp(dst, StoreInTurn, q), name), offset)
-	return varint.AppendFlags(binary.AppendUvarint(dst, turn.Epoch), turn.Own)
+	return varint.AppendFlags(binary.AppendUvarint(dst, turn.Epoch), turn.Own, turn.OnlyRises)
 }
 
 // StaleOffset describes an offset that a stream has ignored, because it comes from an earlier turn.
@@ -72,6 +75,10 @@ func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 	stale := op.turn.Epoch < s.turns[string(op.name)].value
 	if stale && (op.turn.Own || op.Number < s.offsets[string(op.name)].value) {
 		fx.StaleOffsets = append(fx.StaleOffsets, StaleOffset{q.id, string(op.name), op.Number})
+		return
+	}
+	// The offset before the first message is the largest number, so compare the offsets that follow.
+	if stored, has := s.offsets[string(op.name)]; has && op.turn.OnlyRises && op.Number+1 < stored.value+1 {
 		return
 	}
 	sw.storeOffset(q, op, fx)

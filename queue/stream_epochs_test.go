@@ -6,6 +6,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
+// A reader reconnects and reads on. Then its former broker wakes up, and submits an old ack.
+func TestALateAckDoesNotLowerANamedReadersOffset(t *testing.T) {
+	s := sideWith(streaming(1000, 1000, 0))
+	const beforeFirst = 1<<64 - 1
+	for _, step := range []struct{ offset, want uint64 }{{beforeFirst, beforeFirst}, {0, 0}, {2999, 2999}, {199, 2999}, {beforeFirst, 2999}} {
+		s.apply(1, AppendStoreInTurn(nil, 1, "n", step.offset, KnownTurn{Own: true, OnlyRises: true}))
+		if got := s.stream("n").Offset; got != step.want {
+			t.Errorf("after storing %d the offset is %d, want %d", step.offset, got, step.want)
+		}
+	}
+}
+
 func TestAnEarlierTurnCannotUndoAnOffset(t *testing.T) {
 	s := sideWith(streaming(1000, 1000, 0))
 	s.apply(1, AppendBeginTurn(nil, 1, "n"))
@@ -18,12 +30,12 @@ func TestAnEarlierTurnCannotUndoAnOffset(t *testing.T) {
 		turn         KnownTurn
 		offset, want uint64
 	}{
-		{"the active consumer", KnownTurn{current, true}, 185, 185},
-		{"the former consumer lowers", KnownTurn{former, true}, 81, 185},
-		{"the former consumer raises", KnownTurn{former, true}, 200, 185},
-		{"a connection that has missed the turn lowers", KnownTurn{former, false}, 81, 185},
-		{"a connection that has missed the turn raises", KnownTurn{former, false}, 190, 190},
-		{"a connection that knows the turn lowers", KnownTurn{current, false}, 3, 3},
+		{"the active consumer", KnownTurn{Epoch: current, Own: true}, 185, 185},
+		{"the former consumer lowers", KnownTurn{Epoch: former, Own: true}, 81, 185},
+		{"the former consumer raises", KnownTurn{Epoch: former, Own: true}, 200, 185},
+		{"a connection that has missed the turn lowers", KnownTurn{Epoch: former}, 81, 185},
+		{"a connection that has missed the turn raises", KnownTurn{Epoch: former}, 190, 190},
+		{"a connection that knows the turn lowers", KnownTurn{Epoch: current}, 3, 3},
 	} {
 		fx := s.apply(1, AppendStoreInTurn(nil, 1, "n", step.offset, step.turn))
 		got, reported := s.stream("n").Offset, len(fx.StaleOffsets) > 0

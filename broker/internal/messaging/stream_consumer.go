@@ -140,7 +140,8 @@ func (ch *Channel) checkStreamPrefetch(q *topology.Queue, m *ConsumerSpec) error
 }
 
 func (s *consumer) source() streams.Source {
-	return streams.Source{Queue: s.queue, Leader: s.channelQueue.buffer.group, Open: s.channel.conn.service.config.Stream}
+	service := s.channel.conn.service
+	return streams.Source{Queue: s.queue, Leader: s.channelQueue.buffer.group, Open: service.config.Stream, FormatLevel: service.metadata.FormatLevel()}
 }
 
 // attachToStream is like attach, for a stream. It fixes the start before the client is answered, so that the consumer

@@ -111,8 +111,8 @@ import (
 //	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoints 13 and 14
 //	8   release 0.8.0:
 //	    the op queue.Limited, and the raised limits of a queue in a checkpoint
-//	    queue.ReleaseIfRoom in the op queue.EndDelays
 //	    the reason queue.SetAside
+//	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -143,6 +143,9 @@ const NoGuestLevel = 7
 
 // MoveLevel is the format level from which a queue's contents are copied before the queue changes its group: see Move.
 const MoveLevel = 7
+
+// RisingOffsetLevel is the format level from which a named reader's offset may have queue.KnownTurn.OnlyRises.
+const RisingOffsetLevel = 8
 
 // LimitRuleLevel is the format level from which an enqueue may have a queue.LimitRule.
 const LimitRuleLevel = 8

@@ -82,7 +82,7 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 		return err
 	}
 	// With the flag Own, the stream ignores all of this reader's offsets once the name has a later epoch.
-	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true}
+	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true, OnlyRises: s.FormatLevel >= topology.RisingOffsetLevel}
 	marks.turn = new(int64(info.Turn))
 	wasSet := info.HasOffset && int64(info.Turn) > b.formerEpoch
 	if b.reconnects && !wasSet {

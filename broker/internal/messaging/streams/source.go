@@ -16,6 +16,8 @@ import (
 type Source struct {
 	Queue  *topology.Queue
 	Leader Leader
+	// FormatLevel is the cluster's format level.
+	FormatLevel uint64
 	// Open returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
 	Open func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) Reader
 }
