@@ -86,7 +86,7 @@ func get(c *cli.Context, queue string) (err error) {
 			return emptyQueue(c, s.vhost, queue)
 		}
 		if closing := g.giveBackRest(); closing != nil {
-			return cmp.Or(err, closing)
+			return closing
 		}
 		if !c.Bool("quiet") {
 			ui.Say(c, "%s", g.summary())
@@ -134,7 +134,7 @@ func (g *getter) giveBackRest() error {
 		_ = g.session.Nack(0, true, true) // The check below reports a broken connection.
 	}
 	if g.session.IsClosed() || g.session.Channel.Close() != nil {
-		return exit.Errorf(exit.Connect, "", "the connection broke; printed messages may still be in the queue")
+		return exit.Errorf(exit.Connect, "", "the connection broke after %s; those may still be in the queue", ui.Plural(g.passed.Load(), "printed message"))
 	}
 	return nil
 }

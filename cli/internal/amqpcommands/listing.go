@@ -2,10 +2,8 @@ package amqpcommands
 
 import (
 	"maps"
-	"net/http"
 	"net/url"
 	"strconv"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -28,6 +26,7 @@ type listing struct {
 	command   *cli.Context
 	queue     string
 	isDelayed bool
+	isExact   bool       // each header must have its type
 	query     url.Values // selects the messages
 
 	after    string // the id behind which the next page begins
@@ -47,6 +46,10 @@ func (l *listing) next(count int) ([]listed, error) {
 	page, err := l.fetch(l.after, count, 0)
 	if err != nil {
 		return nil, err
+	}
+	if l.isExact && !page.Typed {
+		return nil, exit.Errorf(exit.Refused, "upgrade the brokers to release 0.8.0, or leave out --json",
+			"the leader of queue %q runs an older release, which alters the values of some headers", l.queue)
 	}
 	l.looked += page.Looked
 	var messages []listed
@@ -109,7 +112,7 @@ func (l *listing) fetch(after string, count, skip int) (page apitypes.Browsed, e
 	if l.isDelayed {
 		route = "/delayed?"
 	}
-	err = api.CallPatiently(l.command, time.Now(), http.MethodGet, api.QueuePath(vhost, l.queue)+route+query.Encode(), nil, &page)
+	err = api.GetPatiently(l.command, api.QueuePath(vhost, l.queue)+route+query.Encode(), &page)
 	if err != nil {
 		return page, exit.IfNotFound(err, "see mirrormq queue list; only MirrorMQ's brokers can show messages", "there is no queue %q in vhost %q", l.queue, vhost)
 	}

@@ -75,7 +75,7 @@ func peek(c *cli.Context, queue string) error {
 		return err
 	}
 	query.Set("match", c.String("match"))
-	l := &listing{command: c, queue: queue, isDelayed: c.Bool("delayed"), query: query}
+	l := &listing{command: c, queue: queue, isDelayed: c.Bool("delayed"), isExact: p.format.name == "json", query: query}
 	bar := ui.StartProgress(c.App.ErrWriter, wantsProgress(c), ui.MessagesLine(p.limit, &p.printed))
 	err = p.print(c.Context, l)
 	bar.Stop()

@@ -23,17 +23,25 @@ const (
 // CallPatiently is like Call. If a queue has no leader or no broker responds, it repeats the request for up to
 // UnreachableTime, unless --timeout has passed since begun.
 func CallPatiently(c *cli.Context, begun time.Time, method, path string, body, answer any) error {
+	return repeat(c, begun, BatchTime, func(ctx context.Context, a *Client) error { return a.Do(ctx, method, path, body, answer) })
+}
+
+// GetPatiently is like CallPatiently, for a request that a healthy broker answers quickly.
+func GetPatiently(c *cli.Context, path string, answer any) error {
+	return repeat(c, time.Now(), DefaultTimeout, func(ctx context.Context, a *Client) error { return a.Get(ctx, path, answer) })
+}
+
+// repeat gives each attempt the timeout. An attempt may use that up at a broker that has frozen, so UnreachableTime
+// begins only after the first.
+func repeat(c *cli.Context, begun time.Time, timeout time.Duration, attempt func(context.Context, *Client) error) error {
 	ctx, cancel := context.WithDeadline(c.Context, begun.Add(c.Duration("timeout")))
 	defer cancel()
-	for first := time.Now(); ; {
-		err := WithTimeout(c, BatchTime, func(ctx context.Context, a *Client) error {
-			return a.Do(ctx, method, path, body, answer)
-		})
-		if !exit.HasCode(err, exit.Connect, exit.Timeout) || time.Since(first) > UnreachableTime {
-			return err
+	err := WithTimeout(c, timeout, attempt)
+	for failed := time.Now(); exit.HasCode(err, exit.Connect, exit.Timeout); {
+		if time.Since(failed) > UnreachableTime || base.Sleep(ctx, repeatPause) != nil {
+			break
 		}
-		if base.Sleep(ctx, repeatPause) != nil {
-			return err
-		}
+		err = WithTimeout(c, timeout, attempt)
 	}
+	return err
 }

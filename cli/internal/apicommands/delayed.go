@@ -90,6 +90,11 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 	if !request.SelectsOneWay() {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}
+	if verb == "release" {
+		if err := checkTargetsAreSafe(c, queue); err != nil {
+			return err
+		}
+	}
 	var total uint64
 	var limits string // of a queue that has no room
 	for more := true; more; {

@@ -83,8 +83,8 @@ func restore(c *cli.Context, path string) error {
 	}
 	err = ui.Report(c, restored, "restored %s, %s, in %s%s", ui.Plural(restored.Messages, "message"), bytesize.Format(int64(restored.Bytes)), ui.Plural(restored.Queues, "new queue"), more)
 	if err == nil && slices.ContainsFunc(restored.Dropped, isOverLengthLimit) {
-		return exit.Errorf(exit.Undelivered, "stop the queue's publishers, check its policy, and restore it again",
-			"a queue was full, and dropped messages because of other messages or a new policy")
+		return exit.Errorf(exit.Undelivered, "stop the queue's publishers, check its policy, upgrade any broker of 0.7.0, and restore it again",
+			"a queue was full, and dropped messages; the backup still has them")
 	}
 	return err
 }

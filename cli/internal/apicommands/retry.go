@@ -79,6 +79,9 @@ func retry(c *cli.Context) error {
 	case c.Bool("stop"):
 		return stopMoves(c, args[0])
 	}
+	if err := checkTargetsAreSafe(c, c.String("to")); err != nil {
+		return retried{}.failure(err, runAgain)
+	}
 	move, err := startMove(c, args[0])
 	switch {
 	case err != nil && c.Context.Err() != nil: // The cluster may have received the request.

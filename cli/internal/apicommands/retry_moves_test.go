@@ -81,3 +81,15 @@ func TestOnlyCtrlCAndStopEndAMove(t *testing.T) {
 	setDiskFreeLimit(1)
 	await("2 messages were moved; the move was interrupted", 1)
 }
+
+// A broker of 0.7.0 names no format level in its overview, and lets a full queue drop what a move brings.
+func TestNoLimitedQueueIsFilledByAnOlderBroker(t *testing.T) {
+	t.Parallel()
+	older := clitest.FakeAPI(t, map[string]string{
+		"/api/overview":   `{}`,
+		"/api/queues/%2F": `[{"name":"plain"},{"name":"short","effective_policy_definition":{"max-length":10}}]`,
+	})
+	for _, line := range []string{"retry dead", "retry dead --to short", "delayed release short --all"} {
+		clitest.Run(t, "", append(strings.Fields(line), "--api", older)...).Want(t, exit.Refused, `queue "short" has a length limit`)
+	}
+}

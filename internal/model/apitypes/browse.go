@@ -15,6 +15,8 @@ type Browsed struct {
 	Next     *string          `json:"next"`      // value of "after" for the next request; null at the end
 	// QueueTag changes whenever the queue numbers its messages anew. A DeleteRequest needs it.
 	QueueTag string `json:"queue_tag,omitempty"`
+	// Typed says that the messages have their PropertyTypes. Releases before 0.8.0 omit both.
+	Typed bool `json:"typed"`
 }
 
 // DeleteRequest names single messages to delete. Both fields come from one Browsed. It is a MirrorMQ extension.

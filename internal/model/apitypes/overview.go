@@ -32,6 +32,8 @@ type Overview struct {
 	ChurnRates    ChurnRates     `json:"churn_rates"`
 	QueueTotals   QueueTotals    `json:"queue_totals"`
 	ObjectTotals  ObjectTotals   `json:"object_totals"`
+	// FormatLevel is the cluster's format level. It is a MirrorMQ extension, which releases before 0.8.0 omit.
+	FormatLevel uint64 `json:"format_level,omitempty"`
 	// Brokers lists the brokers whose clients are counted. It is a MirrorMQ extension.
 	Brokers []string `json:"brokers,omitempty"`
 

@@ -128,7 +128,7 @@ func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, ar
 		writeFailure(w, err)
 		return
 	}
-	writeBrowsed(w, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next), QueueTag: part.QueueTag})
+	writeBrowsed(w, apitypes.Browsed{Messages: shown, Looked: part.Looked, Next: idText(part.Tag, part.Next), QueueTag: part.QueueTag, Typed: true})
 }
 
 // writeBrowsed leaves the last messages to the next request if the answer would be too long. The store can't foresee

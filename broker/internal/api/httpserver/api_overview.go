@@ -52,7 +52,7 @@ func (s *summaryHandlers) overview(w http.ResponseWriter, r *http.Request, _ []s
 		ManagementVersion: apitypes.FollowedRabbitMQ, RabbitMQVersion: apitypes.FollowedRabbitMQ,
 		Runtime: runtime.Version(), RuntimeInFull: runtime.Version(),
 		ProductName: "MirrorMQ", ProductVersion: s.release,
-		ClusterName: cluster.ClusterName, RatesMode: "basic",
+		ClusterName: cluster.ClusterName, FormatLevel: cluster.FormatLevel, RatesMode: "basic",
 		DefaultQueueType: cmp.Or(s.defaultQueueType, "classic"), TakesOperatorPolicies: true,
 		MessageStats: *whole.Stats(&totals.Counters), ChurnRates: s.sampler.ChurnRates(&totals), QueueTotals: queues,
 		ObjectTotals: apitypes.ObjectTotals{
