@@ -74,10 +74,10 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 		return
 	}
 	// Collect the ids first, because the tables must not change while they are browsed.
-	ids := m.delayedIn(q.id, op.Ranges)
+	ids := delayedIn(m, q.id, op.Ranges)
 	result := OpResult{Op: ordinal, Kind: EndDelays}
 	for _, id := range ids {
-		if op.DelayEnd == ReleaseIfRoom && q.dropsForRelease(id) {
+		if op.DelayEnd == ReleaseIfRoom && dropsForRelease(q, id) {
 			result.Code = Full
 			break
 		}
@@ -93,7 +93,7 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 }
 
 // delayedIn returns the ids of a queue's delayed and paused messages in the ranges.
-func (m *Machine) delayedIn(q entry.QueueID, ranges []entry.Range) (ids []entry.MessageID) {
+func delayedIn(m *Machine, q entry.QueueID, ranges []entry.Range) (ids []entry.MessageID) {
 	for _, r := range ranges {
 		m.BrowseDelayed(q, r.First, func(one Browsed) bool {
 			if one.ID <= r.Last {
@@ -107,7 +107,7 @@ func (m *Machine) delayedIn(q entry.QueueID, ranges []entry.Range) (ids []entry.
 
 // dropsForRelease reports whether the queue could drop a message if this delayed or paused one became ready. As in
 // lacksRoom, the unacked messages count too. So do the bytes of all paused messages.
-func (q *queueState) dropsForRelease(id entry.MessageID) bool {
+func dropsForRelease(q *queueState, id entry.MessageID) bool {
 	if !q.settings.DropsHead() {
 		return q.settings.ExpiresAtOnce()
 	}
