@@ -33,6 +33,8 @@ type bodies struct {
 	size  int // size of generated bodies; 0 if none are generated
 	count int64
 	lines <-chan line // nil unless the bodies are lines of input
+	input *textInput  // likewise
+	at    place       // of the last line
 	typed bool        // true if the input is a terminal
 	stop  context.CancelFunc
 	// suspicion describes a suspicious body that was published anyway.
@@ -41,6 +43,7 @@ type bodies struct {
 
 type line struct {
 	text []byte
+	end  int64 // the number of bytes up to the next line
 	err  error
 }
 
@@ -97,7 +100,7 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 func (b *bodies) next(ctx context.Context) (m outgoing, err error) {
 	m.message = b.template
 	m.message.Body, err = b.nextBody(ctx)
-	m.message.Timestamp = time.Now()
+	m.message.Timestamp, m.at = time.Now(), b.at
 	return m, err
 }
 
@@ -120,6 +123,7 @@ func (b *bodies) nextBody(ctx context.Context) ([]byte, error) {
 			if b.suspicion == "" && l.err == nil {
 				b.suspicion = warningFor(l.text, b.count)
 			}
+			b.at.bytes = span{b.at.bytes.last + 1, l.end}
 			return l.text, l.err
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
@@ -162,21 +166,29 @@ const maxHeldBlanks = 100
 func (b *bodies) readLines(r io.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	lines := make(chan line)
-	b.lines, b.stop = lines, stop
+	b.lines, b.stop, b.input = lines, stop, newTextInput(r)
+	left := b.left // A read beyond the last line that is wanted would take a message from a pipe.
 	hand := func(l line) bool {
 		select {
 		case lines <- l:
-			return true
+			left--
+			return left > 0
 		case <-ctx.Done():
 			return false
 		}
 	}
 	go func() {
-		s := bufio.NewScanner(savedtext.NewReader(r))
+		var consumed int64
+		s := bufio.NewScanner(b.input)
+		s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+			advance, text, err := bufio.ScanLines(data, atEOF)
+			consumed += int64(advance)
+			return advance, text, err
+		})
 		s.Buffer(make([]byte, 64<<10), maxBody)
 		var blanks []line
 		for first := true; s.Scan(); first = false {
-			l := line{text: bytes.TrimPrefix(bytes.Clone(s.Bytes()), savedtext.Mark)}
+			l := line{text: bytes.TrimPrefix(bytes.Clone(s.Bytes()), savedtext.Mark), end: consumed}
 			if !b.typed && !first && len(blanks) < maxHeldBlanks && len(bytes.TrimSpace(l.text)) == 0 {
 				blanks = append(blanks, l)
 				continue

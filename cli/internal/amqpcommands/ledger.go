@@ -13,10 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 )
 
-// place is the position of a record in the input. Both numbers begin at 1. Other messages have the zero place.
+// place is the position of a message in the input. All numbers begin at 1. Only a record has a number and a line.
 type place struct {
 	number int64
 	line   int
+	bytes  span
 }
 
 // explain returns err with the record's line, and with the same exit code and hint.
@@ -36,6 +37,8 @@ type ledger struct {
 	published numberSet // includes the skipped records
 	failure   error     // of the first record that was not confirmed
 	unknown   bool      // the broker may have stored records that it has not confirmed
+	nacked    int64     // the number of records that a queue has refused
+	isOneOff  bool      // the input can't be given again
 }
 
 // fail notes a record that was not confirmed.
@@ -44,6 +47,7 @@ func (l *ledger) fail(at place, err error) {
 	_, isRefused := errors.AsType[*client.BrokerError](err)
 	switch {
 	case errors.Is(err, client.ErrNacked):
+		l.nacked++
 		err = exit.Errorf(exit.Undelivered, "make room in the queue, or see mirrormq status",
 			"the message was %w: its queue is full, or has lost its majority", exit.ErrNacked)
 	case client.KindOf(err) == client.KindWrongUserID:
@@ -68,7 +72,11 @@ func (l *ledger) outcome(confirmed int64, sending error) error {
 	}
 	f := *exit.Classify(err)
 	f.Err = fmt.Errorf("%w; %s published", f.Err, ui.Plural(confirmed, "message"))
-	if len(l.published) > 0 {
+	if l.nacked > 0 && !l.to.isQueue {
+		f.Err = fmt.Errorf("%w, and %s refused, which the exchange's other queues may have and would get again",
+			f.Err, ui.Thousands(l.nacked))
+	}
+	if len(l.published) > 0 && !l.isOneOff {
 		f.Hint = strings.TrimPrefix(f.Hint+"; to go on, give the same input again with --skip "+l.published.String(), "; ")
 		f.Guesses = false // The user needs this hint whatever the cause is.
 	}

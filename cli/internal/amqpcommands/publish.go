@@ -30,6 +30,9 @@ print them. Each keeps its properties. In QUEUE it also keeps its exchange and r
 key. Without a destination, each goes to its own exchange. The command stops at the
 first message that is bad, unroutable or finds its queue full, and says how to go on.
 
+Input from a pipe can't be read again. So the command stops at the first message that
+is not stored, and saves what it has read but not published in a temporary file.
+
 If the broker is lost, the command reconnects to another broker of --url and resends
 the unconfirmed messages. MirrorMQ drops duplicates, which it recognizes by the
 headers x-producer and x-producer-sequence.
@@ -104,6 +107,7 @@ func publish(c *cli.Context) error {
 	}
 	defer bodies.close()
 	bodies.template = template
+	p.input = bodies.input
 	return p.publishAll(c, to, bodies, total, bodies.typed)
 }
 
@@ -116,13 +120,19 @@ func publishRecords(c *cli.Context, p *publisher, to destination, args []string)
 	if err := records.start(c); err != nil {
 		return err
 	}
-	p.ledger = &ledger{to: to, published: slices.Clone(records.skip)}
+	p.input = records.text
+	p.ledger = &ledger{to: to, published: slices.Clone(records.skip), isOneOff: p.input.isOneOff()}
 	return p.publishAll(c, to, records, 0, ui.IsTerminal(records.input))
 }
 
 // publishAll connects, publishes and reports. total is the number of messages, or 0 if that is unknown. typed says
 // that the user types the input.
-func (p *publisher) publishAll(c *cli.Context, to destination, from source, total int64, typed bool) error {
+func (p *publisher) publishAll(c *cli.Context, to destination, from source, total int64, typed bool) (failure error) {
+	defer func() {
+		if failure != nil {
+			p.input.rescue(c)
+		}
+	}()
 	return withClient(c, client.Publishing, func(connected *client.Client) error {
 		if c.Bool("declare") {
 			if err := p.declare(c.Context, connected, to.key); err != nil {

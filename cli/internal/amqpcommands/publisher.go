@@ -28,6 +28,9 @@ const tellReturnsAfter = 500 * time.Millisecond
 // stallTime is how long the confirms may stand still before the command looks for the cause.
 const stallTime = 1500 * time.Millisecond
 
+// errUndelivered stops the sending after a message was returned or nacked. The counts then give the command's error.
+var errUndelivered = errors.New("a message was not delivered")
+
 // source yields the messages to publish.
 type source interface {
 	// next returns the next message, or io.EOF after the last.
@@ -56,6 +59,7 @@ type publisher struct {
 	vhost string // the value of --vhost, for hints
 	// ledger is nil unless the messages are records. The goroutine of publisher.settle owns it until that goroutine ends.
 	ledger  *ledger
+	input   *textInput // nil unless the messages come from a text
 	confirm bool
 	window  int
 	rate    float64       // messages per second; 0 means no limit
@@ -155,9 +159,12 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, from so
 			return err
 		}
 		if err := limit.Wait(ctx); err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		confirmation, err := producer.PublishAsync(ctx, m.message)
+		if errors.Is(context.Cause(ctx), errUndelivered) && err != nil {
+			return errUndelivered
+		}
 		if err != nil {
 			return m.at.explain(err)
 		}
@@ -168,7 +175,8 @@ func (p *publisher) send(ctx context.Context, producer *client.Producer, from so
 
 // settle waits for the confirm of each message, in the order in which the messages were sent. A nacked
 // or returned message is only counted here; publisher.outcome later turns the counts into an error.
-// Any other error stops the sending, and so does any record that fails. settle always reads pending to its end.
+// Any other error stops the sending, and so does the first failure of a record or of a pipe's line. settle always reads
+// pending to its end.
 func (p *publisher) settle(ctx context.Context, pending <-chan unconfirmed, stopSending context.CancelCauseFunc) (fatal error) {
 	waiting, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -179,10 +187,16 @@ func (p *publisher) settle(ctx context.Context, pending <-chan unconfirmed, stop
 		}
 		err := m.confirmation.Wait(waiting)
 		failure := p.count(err)
+		isLost := err != nil && (p.confirm || !errors.Is(err, client.ErrNacked)) // --confirm=false ignores nacks.
+		if !isLost {
+			p.input.forget(m.at.bytes)
+		}
 		switch {
 		case p.ledger == nil && failure != nil:
 			fatal = failure
 			stopSending(failure)
+		case p.ledger == nil && isLost && p.input.isOneOff():
+			stopSending(errUndelivered)
 		case p.ledger == nil:
 		case err == nil:
 			p.ledger.published.add(span{m.at.number, m.at.number})
@@ -266,7 +280,7 @@ func (p *publisher) outcome(settling, sending error) error {
 		return exit.Errorf(exit.Undelivered, p.unroutableHint(), "%s of %s came back unroutable (%d %s): exchange %q, routing key %q",
 			ui.Thousands(p.returns.count), ui.Plural(p.sent.Load(), "message"), r.Code, r.Text, r.Exchange, r.RoutingKey)
 	}
-	if sending != nil {
+	if sending != nil && !errors.Is(sending, errUndelivered) {
 		return tell(sending)
 	}
 	if n := p.nacked.Load(); n > 0 && p.confirm {

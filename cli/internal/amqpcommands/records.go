@@ -3,6 +3,7 @@ package amqpcommands
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 
@@ -15,7 +16,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
@@ -33,7 +33,8 @@ type records struct {
 	skip           numberSet
 	limit          int64 // the value of --count; 0 means no limit
 	input          io.Reader
-	file           io.Closer // nil for standard input
+	text           *textInput // reads input
+	file           io.Closer  // nil for standard input
 
 	// The broker's capabilities. Without the first, a queue can't be given a message with another routing key.
 	reloads, keepsLimits bool
@@ -93,28 +94,40 @@ func (r *records) start(c *cli.Context) error {
 
 	ctx, stop := context.WithCancel(c.Context)
 	read := make(chan record)
-	r.read, r.stop = read, stop
-	go func() {
-		reader := amqpjson.NewReader(savedtext.NewReader(r.input))
-		for number := int64(1); ; number++ {
-			var next record
-			if !r.skip.has(number) {
-				next.message, next.err = reader.Next()
-			} else if next.err = reader.Skip(); next.err == nil {
-				continue
-			}
-			next.at = place{number, reader.Line()}
-			select {
-			case read <- next:
-			case <-ctx.Done():
-				return
-			}
-			if next.err != nil {
-				return
-			}
-		}
-	}()
+	r.read, r.stop, r.text = read, stop, newTextInput(r.input)
+	go r.readAll(ctx, read)
 	return nil
+}
+
+// readAll reads no further than --count asks for, because that would take a message from a pipe.
+func (r *records) readAll(ctx context.Context, read chan<- record) {
+	reader := amqpjson.NewReader(r.text)
+	for number, passed := int64(1), int64(0); r.limit == 0 || passed < r.limit; number++ {
+		var next record
+		start, isSkipped := reader.Offset(), r.skip.has(number)
+		if isSkipped {
+			next.err = reader.Skip()
+		} else {
+			next.message, next.err = reader.Next()
+		}
+		next.at = place{number, reader.Line(), span{start + 1, reader.Offset()}}
+		if isSkipped && next.err == nil {
+			r.text.forget(next.at.bytes)
+			continue
+		}
+		if isSkipped && errors.Is(next.err, io.EOF) {
+			next.err = fmt.Errorf("--skip names message %d, but the input has only %d", number, number-1)
+		}
+		select {
+		case read <- next:
+			passed++
+		case <-ctx.Done():
+			return
+		}
+		if next.err != nil {
+			return
+		}
+	}
 }
 
 func (r *records) close() {

@@ -251,7 +251,7 @@ func TestTheHintSkipsExactlyWhatWasPublished(t *testing.T) {
 	for _, n := range []int64{3, 5, 9, 10} {
 		l.published.add(span{n, n})
 	}
-	l.fail(place{4, 40}, client.ErrNacked)
+	l.fail(place{number: 4, line: 40}, client.ErrNacked)
 	if f := exit.Classify(l.outcome(4, nil)); !strings.HasSuffix(f.Hint, "--skip 3,5,7-10") || !strings.HasPrefix(f.Error(), "line 40: ") {
 		t.Errorf("got %q with the hint %q, want line 40 and --skip 3,5,7-10", f, f.Hint)
 	}

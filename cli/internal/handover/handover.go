@@ -50,8 +50,14 @@ func IsFile(w io.Writer) bool {
 	return mode.IsRegular()
 }
 
-// modeOf returns w's file and its mode. The mode is irregular if w is no file.
-func modeOf(w io.Writer) (*os.File, fs.FileMode) {
+// IsPipe reports whether r is a pipe or a socket, whose writer may give up all that is read.
+func IsPipe(r io.Reader) bool {
+	_, mode := modeOf(r)
+	return mode&(fs.ModeNamedPipe|fs.ModeSocket) != 0
+}
+
+// modeOf returns the file of a reader or a writer, and its mode. The mode is irregular if that is no file.
+func modeOf(w any) (*os.File, fs.FileMode) {
 	if f, is := w.(*os.File); is {
 		if info, err := f.Stat(); err == nil {
 			return f, info.Mode()

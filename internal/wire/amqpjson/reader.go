@@ -24,8 +24,9 @@ const byteOrderMark = "\ufeff"
 // A json.Decoder would do the same, but knows no line numbers, and stops at a byte-order mark.
 type Reader struct {
 	scanner *bufio.Scanner
-	line    int // of the first byte that the scanner has not consumed
-	first   int // the line on which the last record began
+	line    int   // of the first byte that the scanner has not consumed
+	first   int   // the line on which the last record began
+	offset  int64 // the number of bytes that the scanner has consumed
 	inArray bool
 	record  frame
 }
@@ -40,12 +41,19 @@ type frame struct {
 func NewReader(r io.Reader) *Reader {
 	reader := &Reader{scanner: bufio.NewScanner(r), line: 1}
 	reader.scanner.Buffer(make([]byte, 64<<10), maxRecord)
-	reader.scanner.Split(reader.split)
+	reader.scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		advance, record, err := reader.split(data, atEOF)
+		reader.offset += int64(advance)
+		return advance, record, err
+	})
 	return reader
 }
 
 // Line returns the line on which the last message began.
 func (r *Reader) Line() int { return r.first }
+
+// Offset returns the number of bytes up to the end of the last message.
+func (r *Reader) Offset() int64 { return r.offset }
 
 // Next returns the next message, or io.EOF after the last. Other errors name the line, and the field if there is one.
 func (r *Reader) Next() (Message, error) {

@@ -1,0 +1,142 @@
+package amqpcommands
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/mirrormq/mirrormq/cli/internal/handover"
+	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/text/savedtext"
+)
+
+// lastReadTime is how long a failed command waits for a read of its input that has already begun.
+const lastReadTime = 100 * time.Millisecond
+
+// textInput is the text from which "publish" takes its messages. A pipe can't be read again, and its writer, such as
+// "consume", has given up all that was read. So for a pipe, textInput keeps each byte until its message is confirmed,
+// and a command that fails saves the rest.
+type textInput struct {
+	text    io.Reader // decodes the source
+	isPipe  bool
+	stopped atomic.Bool   // nothing more is read from the source
+	turn    chan struct{} // has an element while text is being read
+
+	mu struct {
+		sync.Mutex
+		kept      []byte
+		dropped   int64     // the number of bytes before kept
+		published numberSet // the numbers of the bytes whose messages are confirmed, from 1
+	}
+}
+
+func newTextInput(source io.Reader) *textInput {
+	in := &textInput{isPipe: handover.IsPipe(source), turn: make(chan struct{}, 1)}
+	in.text = savedtext.NewReader(stoppable{source, &in.stopped})
+	return in
+}
+
+// stoppable is a reader that can be made to end early.
+type stoppable struct {
+	source  io.Reader
+	stopped *atomic.Bool
+}
+
+// errStopped ends the input of a command that has failed. Unlike io.EOF, it doesn't pass for the input's true end.
+var errStopped = errors.New("the command reads no more input")
+
+func (s stoppable) Read(b []byte) (int, error) {
+	if s.stopped.Load() {
+		return 0, errStopped
+	}
+	return s.source.Read(b)
+}
+
+func (in *textInput) Read(b []byte) (int, error) {
+	in.turn <- struct{}{}
+	defer func() { <-in.turn }()
+	n, err := in.text.Read(b)
+	if in.isPipe {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.mu.kept = append(in.mu.kept, b[:n]...)
+	}
+	return n, err
+}
+
+// forget drops the bytes of a message that is published or skipped. A nil textInput has none.
+func (in *textInput) forget(message span) {
+	if !in.isOneOff() {
+		return
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.mu.published.add(message)
+	if head := in.mu.published[0]; head.first == 1 {
+		in.mu.kept = in.mu.kept[head.last-in.mu.dropped:]
+		in.mu.dropped = head.last
+	}
+}
+
+// isOneOff reports whether the input can't be read again.
+func (in *textInput) isOneOff() bool { return in != nil && in.isPipe }
+
+// unpublished stops the reading, and returns all text that was read and not forgotten.
+func (in *textInput) unpublished() (text []byte) {
+	in.stopped.Store(true)
+	drained := make(chan struct{})
+	go func() {
+		_, _ = io.Copy(io.Discard, in) // The decoder may hold text. The error is errStopped, or has ended the command.
+		close(drained)
+	}()
+	select {
+	case <-drained:
+	case <-time.After(lastReadTime): // A read waits for the pipe, so the decoder holds nothing.
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	next := in.mu.dropped
+	for _, gap := range in.mu.published {
+		if gap.first > next {
+			text = append(text, in.mu.kept[next-in.mu.dropped:gap.first-1-in.mu.dropped]...)
+			next = gap.last
+		}
+	}
+	return append(text, in.mu.kept[next-in.mu.dropped:]...)
+}
+
+// rescue saves what a failed command has taken from its pipe and not published, and tells the user where.
+func (in *textInput) rescue(c *cli.Context) {
+	if !in.isOneOff() {
+		return
+	}
+	text := in.unpublished()
+	if len(bytes.TrimSpace(text)) == 0 {
+		return
+	}
+	path, err := saveTemporary(text)
+	switch {
+	case err != nil:
+		ui.Say(c, "the unpublished input can't be saved, so it follows here: %v\n%s", err, text)
+	case bytes.HasSuffix(text, []byte("\n")):
+		ui.Say(c, "the input that was read from the pipe but not confirmed is saved in %s", path)
+	default:
+		ui.Say(c, "the input that was read from the pipe but not confirmed is saved in %s; its last message may be cut off", path)
+	}
+}
+
+// saveTemporary writes a new file that only its owner can read, and syncs it.
+func saveTemporary(text []byte) (path string, _ error) {
+	f, err := os.CreateTemp("", "mirrormq-unpublished-")
+	if err != nil {
+		return "", err
+	}
+	_, err = f.Write(text)
+	return f.Name(), errors.Join(err, f.Sync(), f.Close())
+}

@@ -1,0 +1,57 @@
+package amqpcommands
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/cli/internal/clitest"
+	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+// consume gives up each message that publish has read. So each must be in the target, in the source or in the saved input.
+func TestAPipeFromConsumeIntoPublishLosesNothing(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	self, err := os.Executable()
+	testsupport.Must(t, err)
+	var all []string
+	for i := range 600 {
+		all = append(all, fmt.Sprintf("%04d", i))
+	}
+	for _, row := range []struct{ name, consume, publish, format string }{
+		{"a full target", "--json", "target --input json", "json"},
+		{"a refusing target", "", "target", "body"},
+		{"a missing target", "", "missing", "body"},
+		{"a missing target of records", "--json", "missing --input json", "json"},
+		{"a refused login", "", "target --vhost missing", "body"},
+		{"a count", "", "target --count 5", "body"},
+		{"a count of records", "--json", "target --input json --count 5", "json"},
+	} {
+		c.Run(t, "", "queue", "declare", "target", "--max-length", "10", "--overflow", "reject-publish").Want(t, exit.OK)
+		c.Run(t, strings.Join(all, "\n"), "publish", "source", "--declare").Want(t, exit.OK)
+		saved := t.TempDir()
+		script := exec.Command("sh", "-c", fmt.Sprintf(`"$0" consume source %s | "$0" publish %s`, row.consume, row.publish), self)
+		script.Env = append(os.Environ(), clitest.AsCommand+"=1", "MIRRORMQ_URL="+url, "TMPDIR="+saved)
+		said, _ := script.CombinedOutput()
+		files, err := filepath.Glob(filepath.Join(saved, "*"))
+		testsupport.Must(t, err)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			testsupport.Must(t, err)
+			c.Run(t, string(text), "publish", "source", "--input", row.format).Want(t, exit.OK)
+			testsupport.ExpectText(t, "the output", string(said), file)
+		}
+		got := strings.Fields(c.Run(t, "", "consume", "target").Stdout + c.Run(t, "", "consume", "source").Stdout)
+		slices.Sort(got)
+		if !slices.Equal(got, all) {
+			t.Errorf("BROKEN PROMISE: %s: %d messages are left, want each of the %d once\n%s", row.name, len(got), len(all), said)
+		}
+	}
+}
