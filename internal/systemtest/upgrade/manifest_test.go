@@ -180,8 +180,8 @@ type message struct {
 }
 
 // withoutProducer returns the message without the headers of an idempotent producer. Releases up to 0.7.0 delivered
-// them, and later ones don't. The bodies of such messages name the producer and the sequence too, so a comparison
-// still finds a duplicate that reader.retry has added.
+// them, and later ones must not, even from old data. The bodies of such messages name the producer and the sequence
+// too, so a comparison still finds a duplicate that reader.retry has added.
 func (m message) withoutProducer() message {
 	m.Properties = maps.Clone(m.Properties)
 	delete(m.Properties, "header x-producer")

@@ -141,7 +141,7 @@ func (r *reader) read(broker int, q *queueState) {
 		if want.Redelivered == "perhaps" {
 			want.Redelivered = got.Redelivered
 		}
-		if a, b := asText(r.t, got.withoutProducer()), asText(r.t, want.withoutProducer()); a != b {
+		if a, b := asText(r.t, got), asText(r.t, want.withoutProducer()); a != b {
 			r.t.Errorf("queue %s in %s, read through broker %d: message %d is\n%s\nwant\n%s", q.Name, q.Vhost, broker+1, i+1, a, b)
 		}
 		want.Redelivered = "yes"
