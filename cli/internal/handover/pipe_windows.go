@@ -2,6 +2,7 @@ package handover
 
 import (
 	"context"
+	"errors"
 	"os"
 
 	"golang.org/x/sys/windows"
@@ -23,13 +24,23 @@ func (p pipe) Put(ctx context.Context, text []byte, safe func()) error {
 		if err != nil {
 			return n, err
 		}
-		return n, p.file.Sync() // For a pipe, FlushFileBuffers waits until the reader has read everything.
+		return n, p.awaitRead()
 	})
 	if err != nil {
 		return orReaderQuit(err)
 	}
 	safe()
 	return nil
+}
+
+// awaitRead waits until the reader has read everything, which is what FlushFileBuffers does for a pipe. Wine refuses
+// that call for a pipe of its host, which then counts as read once it is written.
+func (p pipe) awaitRead() error {
+	err := p.file.Sync()
+	if errors.Is(err, windows.ERROR_INVALID_PARAMETER) {
+		return nil
+	}
+	return err
 }
 
 func (pipe) Flush() error { return nil }
