@@ -78,6 +78,10 @@ func recordingAPI(t *testing.T) (string, *clitest.Watched) {
 			_, _ = io.WriteString(w, `{"name": "b1"}`)
 			return
 		}
+		if r.URL.Path == "/api/overview" { // Some commands ask for the format level first.
+			_, _ = io.WriteString(w, `{"format_level": 8}`)
+			return
+		}
 		_, _ = io.WriteString(requests, r.RequestURI+" ")
 		_, _ = io.Copy(requests, r.Body)
 		http.NotFound(w, r)

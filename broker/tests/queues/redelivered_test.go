@@ -32,8 +32,8 @@ func expectGets(c *bt.Raw, from, to, redelivered int) {
 		if body != fmt.Sprint(i) || ok.Redelivered != (i < redelivered) {
 			c.T.Errorf(bt.BrokenPromise+"got %q, redelivered %v; want message %d, marked only if it may have been delivered before", body, ok.Redelivered, i)
 		}
-		if _, counted := properties.Headers["x-delivery-count"]; counted != (i == 0 && redelivered == 1) {
-			c.T.Errorf("message %d has headers %v, want x-delivery-count only on a requeued message", i, properties.Headers)
+		if _, counted := properties.Headers["x-delivery-count"]; counted {
+			c.T.Errorf("message %d has headers %v, want no x-delivery-count, because no client has failed", i, properties.Headers)
 		}
 	}
 }
