@@ -137,6 +137,7 @@ func (dl *delayer) delay(q *queueState, op *Op, deliveries uint64, fx *Effects) 
 // detailsOf returns the values of an enqueue that makeDue will need.
 func (dl *delayer) detailsOf(q *queueState, op *Op) delayDetails {
 	details := delayDetails{orderKey: dl.current.orderKeyOf(q, op)}
+	details.makesRoom = op.limitRule != OverflowAsSet && q.settings.DropsHead()
 	if op.Kind == EnqueueExpiring {
 		details.setExpiration(op.Lifetime)
 	}
@@ -213,6 +214,9 @@ func (dl *delayer) makeDue(q *queueState, delayedID uint64, fx *Effects) {
 	dl.current.touch(q, fx)
 	if q.settings.LimitsBytes {
 		q.addBodySize(id, details.bodySizeOr(r.size))
+	}
+	if details.makesRoom {
+		q.raised.raiseForDue(q)
 	}
 	q.setOrderKey(id, details.orderKey)
 	// A queue's TTL usually counts from the time of the message's log entry, that is, from the publish. Here it must

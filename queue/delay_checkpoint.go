@@ -38,17 +38,27 @@ func (d *delayedImage) append(out *blockWriter, b []byte) []byte {
 	return d.readySince.append(out, b, appendTime)
 }
 
+// makesRoomFlag stores delayDetails.makesRoom in the bit above the body's size.
+const makesRoomFlag = 1 << 32
+
 func appendDelayDetails(b []byte, details delayDetails) []byte {
+	sizeAndFlag := uint64(details.bodySize)
+	if details.makesRoom {
+		sizeAndFlag |= makesRoomFlag
+	}
 	b = binary.AppendUvarint(b, details.lifetime)
-	b = binary.AppendUvarint(b, uint64(details.bodySize))
+	b = binary.AppendUvarint(b, sizeAndFlag)
 	return binary.AppendUvarint(b, details.orderKey)
 }
 
 func readDelayDetails(in *blockReader) delayDetails {
+	lifetime := in.atMost(maxTTLMillis + 1)
+	sizeAndFlag := in.atMost(makesRoomFlag | math.MaxUint32)
 	return delayDetails{
-		lifetime: in.atMost(maxTTLMillis + 1),
-		bodySize: uint32(in.atMost(math.MaxUint32)),
-		orderKey: in.uvarint(),
+		lifetime:  lifetime,
+		bodySize:  uint32(sizeAndFlag),
+		makesRoom: sizeAndFlag&makesRoomFlag != 0,
+		orderKey:  in.uvarint(),
 	}
 }
 

@@ -67,9 +67,10 @@ func (r delayedRecord) describe(id uint64, details delayDetails) DelayedMessage 
 // delayDetails holds the values that a delayed message brings to its queue's other tables when it
 // is due. lifetime and bodySize are stored plus 1, so that 0 means absent.
 type delayDetails struct {
-	lifetime uint64 // the message's own expiration in milliseconds
-	bodySize uint32 // present if the queue had a byte limit when the message arrived
-	orderKey uint64 // the hash of the message's key in a queue that is ordered by key: see hashOrderKey
+	lifetime  uint64 // the message's own expiration in milliseconds
+	bodySize  uint32 // present if the queue had a byte limit when the message arrived
+	makesRoom bool   // the message came with a LimitRule, so it must not push another out
+	orderKey  uint64 // the hash of the message's key in a queue that is ordered by key: see hashOrderKey
 }
 
 func (d *delayDetails) setExpiration(lifetime time.Duration) { d.lifetime = milliseconds(lifetime) + 1 }

@@ -16,6 +16,9 @@ import (
 //	reject-publish          refuses it                         refuses it     stores it
 //	reject-publish-dlx      refuses it, and dead-letters it    refuses it     stores it
 //	a stream                stores it, and removes a segment   refuses it     as OverflowAsSet
+//
+// Clients may fill a drop-head queue while a message with a rule is delayed. That message raises the limit when it
+// is due, so it drops no other then either.
 
 // LimitRule says what happens to an enqueue for which a queue has no room.
 type LimitRule uint8
@@ -96,22 +99,28 @@ func heldBy(q *queueState) totals {
 	return totals{uint64(q.messages.live) + delayed.messages, q.bodyBytes + delayed.bytes}
 }
 
-// raisedLimits replace the limits of a drop-head queue that the rule ExceedIfFull has filled beyond them. A field is 0
+// raisedLimits replace the limits of a drop-head queue that messages with a rule have filled beyond them. A field is 0
 // while its limit is not raised. A raised limit falls with the queue's length, and ends once the queue is within its
 // own limit. So a client's publish never makes the queue grow, and drops no more than in any full queue.
 type raisedLimits totals
 
 // raise makes room for all messages that a drop-head queue holds.
-func (r *raisedLimits) raise(q *queueState) {
-	s, held := &q.settings, heldBy(q)
+func (r *raisedLimits) raise(q *queueState) { r.raiseTo(&q.settings, heldBy(q)) }
+
+// raiseForDue makes room for a message that has just become due, but not for those that are still delayed.
+func (r *raisedLimits) raiseForDue(q *queueState) {
+	r.raiseTo(&q.settings, totals{uint64(q.messages.live), q.bodyBytes})
+}
+
+func (r *raisedLimits) raiseTo(s *Settings, held totals) {
 	if !s.DropsHead() {
 		return
 	}
 	if s.LimitsLength && held.messages > s.MaxLength {
-		r.messages = held.messages
+		r.messages = max(r.messages, held.messages)
 	}
 	if s.LimitsBytes && held.bytes > s.MaxBytes {
-		r.bytes = held.bytes
+		r.bytes = max(r.bytes, held.bytes)
 	}
 }
 

@@ -187,3 +187,28 @@ func TestAReleaseStopsBeforeTheQueueWouldDrop(t *testing.T) {
 		}
 	}
 }
+
+func TestAMessageWithARuleDropsNoOtherWhenItIsDue(t *testing.T) {
+	for _, limits := range []Settings{{LimitsLength: true, MaxLength: 4}, {LimitsBytes: true, MaxBytes: 4}} {
+		for rule, want := range map[LimitRule]uint64{OverflowAsSet: 2, RefuseIfFull: 0} {
+			s := sideWith(limits)
+			for range 2 {
+				s.apply(1, append(AppendLimitRule(nil, rule), delayedOps(1, time.Hour, 1)...))
+			}
+			s.apply(1, delayedOps(9, 2*time.Hour, 1))
+			s.apply(1, underRule(nil, OverflowAsSet, "a b c d"))
+			s.m = restored(t, s.m)
+			s.d = NewDispatcher(s.m)
+			s.d.Recovered()
+
+			s.makeDue(90 * time.Minute)
+			if dropped := s.dropExcess(); dropped != want {
+				t.Errorf("%+v: 2 due messages with rule %d pushed %d out, want %d", limits, rule, dropped, want)
+			}
+			s.makeDue(3 * time.Hour)
+			if dropped := s.dropExcess(); dropped != 9 {
+				t.Errorf("%+v: 9 due messages of clients pushed %d out, want 9", limits, dropped)
+			}
+		}
+	}
+}
