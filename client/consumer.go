@@ -47,8 +47,7 @@ type ConsumerConfig struct {
 	// It takes the place of Retry. The message waits in the broker, so the consumer handles
 	// other messages meanwhile, and the order is lost. If the last retry fails too, the message is
 	// dead-lettered with the headers ErrorHeader and AttemptsHeader. If no queue would get the dead
-	// letter, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter, and by
-	// a broker that can't tell the consumer of that, such as RabbitMQ or MirrorMQ 0.7.0.
+	// letter, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter.
 	//
 	// A retry is a copy of the message, without its TTL, UserID and x-death history. The consumer declares
 	// the exchange mirrormq.retry.QUEUE for the copies. All consumers of the queue should set RetryPauses.

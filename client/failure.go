@@ -59,7 +59,7 @@ func (k *consumer) giveUp(run phases, failed []*Delivery, cause error) {
 		for _, d := range failed {
 			k.deadLetterOrSetAside(run.handling, d, cause)
 		}
-	case k.mayDeadLetter(cause):
+	case k.mayDeadLetter():
 		k.reject(run, failed, cause)
 	default:
 		k.logLast(failsAndStays, failed, cause)
@@ -76,9 +76,8 @@ func (k *consumer) requeuesForever() bool {
 
 // mayDeadLetter guesses whether the consumer's queue has a dead-letter exchange, for a broker that can't tell. It goes by
 // what the program has said.
-func (k *consumer) mayDeadLetter(cause error) bool {
-	// At the end of RetryPauses, a policy may name the exchange.
-	return !isUnusable(cause) || k.config.OnFailure == ThenDeadLetter || k.client.declared.deadLetters(k.queue)
+func (k *consumer) mayDeadLetter() bool {
+	return k.config.OnFailure == ThenDeadLetter || k.client.declared.deadLetters(k.queue)
 }
 
 // reject rejects deliveries, and tells their dead letters why if the broker allows that.

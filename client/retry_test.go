@@ -229,6 +229,52 @@ func TestAFullQueueDoesNotMakeRetriesEndless(t *testing.T) {
 	}
 }
 
+func TestADueCopyPushesNoMessageOut(t *testing.T) {
+	t.Parallel()
+	c := dial(t, mirrormqtest.Start(t).URL(), logged(t))
+	declare(t, c, client.Queue{Name: "q", MaxLength: 3})
+	publish(t, c, "q", "a", "b")
+	stop := retrying(t, c, "q", func(context.Context, *client.Delivery) error { return errors.New("no") }, time.Second)
+	wait.For(t, "two copies", func() bool { return c.Stats().Retried >= 2 })
+	stop()
+	publish(t, c, "q", "c", "d", "e")
+	wait.For(t, "the queue to hold both copies and three new messages", func() bool {
+		q, err := c.Inspect(deadline(t), "q")
+		return err == nil && q.Messages == 5
+	})
+}
+
+func TestExhaustedRetriesDropNothingWithoutADeadLetterExchange(t *testing.T) {
+	onBothKinds(t, func(t *testing.T, connect func() *client.Client) {
+		c := connect()
+		declare(t, c, client.Queue{Name: "q"})
+		publish(t, c, "q", "fails")
+		p := producer(t, c, client.ProducerConfig{})
+		handled := make(chan string, 10)
+		stop := retrying(t, c, "q", func(ctx context.Context, d *client.Delivery) error {
+			switch {
+			case string(d.Body) == "later":
+				handled <- "later"
+				return nil
+			case d.Attempt == 2:
+				return errors.Join(errors.New("no"), p.Publish(ctx, client.Message{RoutingKey: "q", Body: []byte("later")}))
+			}
+			return errors.New("no")
+		}, time.Millisecond)
+		await(t, handled, "the message behind the last attempt")
+		stop()
+		if rejected := c.Stats().Rejected; rejected != 0 {
+			t.Errorf("BROKEN PROMISE: %d messages were rejected", rejected)
+		}
+		if c.Stats().Requeued > 0 { // The message pauses in its queue.
+			return
+		}
+		if d := next(t, c, "q"); string(d.Body) != "fails" || d.Headers["x-retries-exhausted"] != nil {
+			t.Errorf("the queue holds %q with %v, want the message, and no mark that drops it", d.Body, d.Headers)
+		}
+	})
+}
+
 // limited connects as a user with the given permissions, to a broker whose queue "q" holds a message.
 func limited(t *testing.T, permissions string) *client.Client {
 	t.Helper()
