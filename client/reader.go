@@ -73,6 +73,8 @@ type ReaderConfig struct {
 	// UntilEnd stops the reader once it has read the messages that the stream had when the reader last
 	// connected. RabbitMQ does not tell where a stream ends, so there the reader goes on.
 	UntilEnd bool
+	// Arguments are further arguments of basic.consume.
+	Arguments Headers
 }
 
 // Record is a message of a stream.
@@ -162,7 +164,9 @@ func (r *reader) addTo(table arguments, again bool) {
 
 func (r *reader) run(ctx context.Context, c *Client, stream string, yield func(*Record) bool) error {
 	setDefault(&r.config.Prefetch, 1000)
-	k, err := c.newConsumer(stream, ConsumerConfig{Name: r.config.Name, Prefetch: r.config.Prefetch, Flush: r.config.Flush})
+	k, err := c.newConsumer(stream, ConsumerConfig{
+		Name: r.config.Name, Prefetch: r.config.Prefetch, Flush: r.config.Flush, Arguments: r.config.Arguments,
+	})
 	if err != nil {
 		return err
 	}

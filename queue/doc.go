@@ -375,8 +375,7 @@
 // The section of a checkpoint (tag 1) has this layout:
 //
 //	last id(v) |
-//	details(v)     | { id - previous id(v) | expiration in ms + 1(v) | body's size + 1, with the flag 1 << 32 if it makes room(v) |
-//	                   hash of the key(v) }… |
+//	details(v)     | { id - previous id(v) | expiration in ms + 1(v) | makes room << 32 + body's size + 1(v) | hash of the key(v) }… |
 //	messages(v)    | { id - previous id(v) | index - previous index(v) | offset << 32 + size(8) |
 //	                   deliveries(v) | due in ms << 8 + rank(8) }… |
 //	stamps(v)      | { stamp - previous stamp(v) | due in ms(8) }… |

@@ -86,6 +86,17 @@ func (p *Publisher) takeReloadHeader(properties amqp.RawProperties) (amqp.RawPro
 	return keepSmall(&r.reload, properties.AppendWithout(r.reload[:0], entry.ReloadHeader)), nil
 }
 
+// hiddenOfReload returns the hidden properties that a publish has in entry.ReloadHeader, or nil.
+func hiddenOfReload(properties amqp.RawProperties) amqp.RawProperties {
+	headers, _ := properties.Headers()
+	reload, _ := headers.Lookup(entry.ReloadHeader)
+	if reload.Type != 'F' { // 'F' is AMQP's type of a table.
+		return nil
+	}
+	hidden, _ := amqp.RawTable(reload.Bytes).Lookup("hidden")
+	return hidden.Bytes
+}
+
 // mayPublishWith returns error 403 unless the user may publish with an exchange and a routing key, because consumers
 // may rely on those permissions. The exchange need not exist: a file may come from another cluster.
 func (p *Publisher) mayPublishWith(exchange, key string) error {

@@ -125,12 +125,17 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if err := p.parts.verifier.Complete(&in.Publish, extraKeys, properties, p.isAnswered()); err != nil {
 		return err
 	}
+	var hidden amqp.RawProperties
 	if in.Options.IsReload {
+		hidden = hiddenOfReload(properties)
 		if properties, err = p.takeReloadHeader(properties); err != nil {
 			return err
 		}
 	}
 	properties = p.storedForm(properties, sections, bcc)
+	if hidden != nil {
+		properties = properties.AppendWithHidden(nil, hidden)
+	}
 	in.size, in.got = size, 0
 	if size == 0 {
 		return p.enqueue(properties, nil)

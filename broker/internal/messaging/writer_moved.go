@@ -1,13 +1,30 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 // storedContent reads a delivery's content from its group's log.
 func (w *writer) storedContent(d *delivery) (entry.Content, error) {
 	if d.to.identities != nil {
 		return w.identifiedContent(d)
 	}
-	return w.bodies.Content(d.group, d.ref)
+	content, err := w.bodies.Content(d.group, d.ref)
+	return shownTo(d.to, content), err
+}
+
+// shownTo returns a delivery's content as its consumer gets it. A visitor copies messages exactly, but its library
+// can't see all properties, so it gets the others in entry.HiddenHeader.
+func shownTo(to *consumer, content entry.Content) entry.Content {
+	if !to.isVisitor && !to.channel.conn.isVisitor {
+		return content
+	}
+	properties := amqp.RawProperties(content.Properties)
+	if hidden := properties.Hidden(); hidden != nil {
+		content.Properties = properties.AppendWithBytes(nil, entry.HiddenHeader, hidden)
+	}
+	return content
 }
 
 // locate points a delivery at another place of its body, and reports whether there is one. A delivery may wait for a

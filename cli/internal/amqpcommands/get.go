@@ -17,7 +17,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/handover"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
 // GetCommand returns the command "get".
@@ -106,7 +105,7 @@ func (g *getter) take(ctx context.Context, to sink) error {
 		}
 		g.taken++
 		g.ready = int64(d.MessageCount)
-		m := amqpjson.FromDelivery(&d)
+		m := delivered(&d)
 		m.Remaining = &d.MessageCount
 		tag := d.DeliveryTag
 		err = to.put(patient, &m, func() {

@@ -1,14 +1,17 @@
 package amqpcommands
 
 import (
+	"maps"
 	"strconv"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
@@ -68,5 +71,15 @@ func (f messageFormat) append(dst []byte, m *amqpjson.Message) []byte {
 func messageOf(m *client.Message, redelivered bool) amqpjson.Message {
 	d := m.AsReceived()
 	d.Redelivered = redelivered
-	return amqpjson.FromDelivery(&d)
+	return delivered(&d)
+}
+
+// delivered returns the message of a delivery, with the properties that the broker has put into entry.HiddenHeader.
+func delivered(d *amqp091.Delivery) amqpjson.Message {
+	m := amqpjson.FromDelivery(d)
+	if hidden, has := d.Headers[entry.HiddenHeader].([]byte); has && m.AddHidden(hidden) {
+		m.Properties.Headers = maps.Clone(m.Properties.Headers)
+		delete(m.Properties.Headers, entry.HiddenHeader)
+	}
+	return m
 }

@@ -169,6 +169,9 @@ func (r *records) address(m *amqpjson.Message) (client.Message, error) {
 		}
 		reload["exchange"], reload["key"] = m.Exchange, m.RoutingKey
 	}
+	if hidden := m.Hidden(); hidden != nil {
+		reload["hidden"] = []byte(hidden)
+	}
 	p := m.Publishing()
 	if r.reloads {
 		p.Headers[entry.ReloadHeader] = reload

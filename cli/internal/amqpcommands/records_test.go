@@ -137,6 +137,35 @@ func TestRandomMessagesPassThroughAFileUnchanged(t *testing.T) {
 	})
 }
 
+// amqp091-go can neither see nor send these properties. peek reads them over HTTP, as the queue has stored them.
+func TestEmptyPropertiesPassThroughAFile(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	for _, properties := range []string{
+		`{}`, `{"priority":0}`, `{"headers":{}}`,
+		`{"app_id":"","cluster_id":"east","content_type":"","message_id":"","delivery_mode":0,"headers":{"a":true}}`,
+	} {
+		queue, want := c.Queue(t), `"properties":`+properties+","
+		c.Run(t, recordsOf(want, "1", "2"), "publish", queue, "--input", "json").Want(t, exit.OK)
+		for _, command := range []string{"peek", "get", "consume"} {
+			if got := c.Run(t, "", command, queue, "--json").Want(t, exit.OK).Stdout; !strings.Contains(got, want) {
+				t.Errorf("%s printed %s, want %s", command, got, want)
+			}
+		}
+	}
+}
+
+func TestASkipBeyondTheInputIsRefused(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	got := c.Run(t, recordsOf("", "1", "2"), "publish", c.Queue(t), "--input", "json", "--skip", "5").Want(t, exit.Usage)
+	if !strings.Contains(got.Stderr, "the input has only 2") {
+		t.Errorf("the error is %q, want the number of messages", got.Stderr)
+	}
+}
+
 // recordsOf returns one line for each body.
 func recordsOf(fields string, bodies ...string) string {
 	var lines bytes.Buffer

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 )
 
@@ -85,6 +86,7 @@ func isNoStream(err error) bool {
 func (k *consumer) read(ctx, patient context.Context) error {
 	config := *k.stream
 	config.Prefetch, config.UntilEnd, config.Flush = cmp.Or(k.prefetch, math.MaxUint16), k.endsWhenEmpty(), k.to.Flush
+	config.Arguments = client.Headers{entry.VisitorKey: true}
 	config.OnMissed = func(messages, next int64) {
 		k.warn("warning: the stream removed %s before offset %d", ui.Plural(messages, "unread message"), next)
 	}

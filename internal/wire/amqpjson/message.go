@@ -38,6 +38,26 @@ func FromDelivery(d *amqp091.Delivery) Message {
 	}
 }
 
+// AddHidden adds the properties that amqp091-go can't see: see amqp.RawProperties.Hidden. It reports whether they
+// are well-formed.
+func (m *Message) AddHidden(hidden amqp.RawProperties) bool {
+	var p amqp.Properties
+	if p.Parse(hidden.Hidden()) != nil {
+		return false
+	}
+	m.Properties.Present, m.Properties.ClusterID = p.Present, p.ClusterID
+	return true
+}
+
+// Hidden returns the properties that Publishing lacks, or nil.
+func (m *Message) Hidden() amqp.RawProperties {
+	p := m.Properties
+	if len(p.Headers) > 0 { // They are not hidden, so they need not be encoded.
+		p.Headers, p.Present = nil, p.Present&^amqp.FlagHeaders
+	}
+	return amqp.RawProperties(p.Append(nil)).Hidden()
+}
+
 // Publishing returns the body and the properties in the types of amqp091-go. Its headers are a copy, and never nil.
 func (m *Message) Publishing() amqp091.Publishing {
 	p := &m.Properties

@@ -13,33 +13,40 @@ import (
 
 // textNames holds the names of the properties that are strings, in the order of texts.
 var textNames = [...]string{
-	"app_id", "content_encoding", "content_type", "correlation_id", "expiration", "message_id", "reply_to", "type", "user_id",
+	"app_id", "cluster_id", "content_encoding", "content_type", "correlation_id", "expiration", "message_id", "reply_to", "type", "user_id",
+}
+
+// textFlags holds the flags of the same properties.
+var textFlags = [len(textNames)]uint16{
+	amqp.FlagAppID, amqp.FlagClusterID, amqp.FlagContentEncoding, amqp.FlagContentType, amqp.FlagCorrelationID,
+	amqp.FlagExpiration, amqp.FlagMessageID, amqp.FlagReplyTo, amqp.FlagType, amqp.FlagUserID,
 }
 
 func texts(p *amqp.Properties) [len(textNames)]*string {
 	return [...]*string{
-		&p.AppID, &p.ContentEncoding, &p.ContentType, &p.CorrelationID, &p.Expiration, &p.MessageID, &p.ReplyTo, &p.Type, &p.UserID,
+		&p.AppID, &p.ClusterID, &p.ContentEncoding, &p.ContentType, &p.CorrelationID,
+		&p.Expiration, &p.MessageID, &p.ReplyTo, &p.Type, &p.UserID,
 	}
 }
 
-// AppendProperties appends the properties that are neither empty nor zero, as an object.
+// AppendProperties appends the properties that are present, as an object.
 func (s Style) AppendProperties(dst []byte, p *amqp.Properties) []byte {
 	dst = append(dst, '{')
 	for i, text := range texts(p) {
-		if *text != "" {
+		if *text != "" || p.Present&textFlags[i] != 0 {
 			dst = append(appendText(appendKey(dst, textNames[i]), *text), ',')
 		}
 	}
-	if p.DeliveryMode != 0 {
+	if p.DeliveryMode != 0 || p.Present&amqp.FlagDeliveryMode != 0 {
 		dst = appendNumber(dst, "delivery_mode", int64(p.DeliveryMode))
 	}
-	if p.Priority != 0 {
+	if p.Priority != 0 || p.Present&amqp.FlagPriority != 0 {
 		dst = appendNumber(dst, "priority", int64(p.Priority))
 	}
 	if !p.Timestamp.IsZero() {
 		dst = appendNumber(dst, "timestamp", p.Timestamp.Unix())
 	}
-	if len(p.Headers) > 0 {
+	if len(p.Headers) > 0 || p.Present&amqp.FlagHeaders != 0 {
 		dst = s.AppendValue(appendKey(dst, "headers"), p.Headers)
 	}
 	return closeWith(dst, '}')
@@ -116,10 +123,13 @@ func parseProperties(p *amqp.Properties, v gjson.Result, types propertyTypes) (e
 		switch {
 		case field.Type == gjson.Null:
 		case key.Str == "headers":
+			p.Present |= amqp.FlagHeaders
 			p.Headers, err = parseOptionalTable(field, types.headers)
 		case key.Str == "delivery_mode":
+			p.Present |= amqp.FlagDeliveryMode
 			p.DeliveryMode, err = parseInteger[uint8](field, 0, math.MaxUint8)
 		case key.Str == "priority":
+			p.Present |= amqp.FlagPriority
 			p.Priority, err = parseInteger[uint8](field, 0, math.MaxUint8)
 		case key.Str == "timestamp":
 			_, exact := cutType(types.timestamp.Str)
@@ -136,6 +146,7 @@ func parseProperties(p *amqp.Properties, v gjson.Result, types propertyTypes) (e
 func parseTextProperty(p *amqp.Properties, name string, v gjson.Result) (err error) {
 	for i, text := range texts(p) {
 		if textNames[i] == name {
+			p.Present |= textFlags[i]
 			*text, err = parseShortString(v)
 			return err
 		}
