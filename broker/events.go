@@ -34,6 +34,7 @@ func (b events) catchUp() {
 		}
 	}
 	b.messaging.CloseOrphans(nil, nil)
+	b.messaging.RightsChanged(nil)
 }
 
 func (b events) Ready() bool                                { return b.life.Ready() }
@@ -101,6 +102,13 @@ func (b events) OnRelocated(ctx context.Context, relocations uint64) {
 func (b events) OnDeleted(users, vhosts []string) {
 	if b.life.Ready() {
 		b.messaging.CloseOrphans(users, vhosts)
+	}
+}
+
+// OnRights ends the consumers that have lost their right to read.
+func (b events) OnRights(users []string) {
+	if b.life.Ready() {
+		b.messaging.RightsChanged(users)
 	}
 }
 

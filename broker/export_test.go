@@ -198,6 +198,7 @@ func (b *Broker) AnswerDuringStop(question string) <-chan []byte {
 // withoutServer drops the events that need the broker's own AMQP server.
 type withoutServer struct{ events }
 
+func (withoutServer) OnRights([]string)             {}
 func (withoutServer) OnDeleted(_, _ []string)       {}
 func (withoutServer) OnPolicies([]*topology.Queue)  {}
 func (withoutServer) OnMembers(*memberlist.Members) {}

@@ -26,6 +26,9 @@ type Client struct {
 	Properties   amqp.Table
 	Heartbeat    time.Duration // the client expects output this often; 0 for never
 	HearsCancels bool          // Sink.AppendCancelled may be called; otherwise a consumer timeout closes the channel
+	// SharesChannels says that a channel may serve several consumers, and publishes too. A consumer that loses its
+	// right is then cancelled. Otherwise its channel is closed.
+	SharesChannels bool
 	// ClientID is the id of an MQTT client, and "" for other protocols. Topic permissions may name it. It also changes
 	// how an idempotent publish is handled, because the MQTT server, not the client, has added the headers with the
 	// producer's name and sequence number. Those headers are removed before the message is stored. Also, an MQTT client
@@ -59,32 +62,33 @@ func ConnectionName(local, remote net.Addr) string { return fmt.Sprintf("%s -> %
 // clientInfo holds the facts about a connection's client. It never changes, so any goroutine may read it.
 // Most fields are copies from Client.
 type clientInfo struct {
-	log          *slog.Logger
-	name         string // "127.0.0.1:54084 -> 127.0.0.1:5672"
-	id           string // unique in the cluster; identifies the owner of exclusive queues
-	user, vhost  string
-	clientID     string
-	countsAs     string
-	properties   amqp.Table
-	started      time.Time
-	heartbeat    time.Duration
-	hearsCancels bool
-	wholeBodies  bool
-	hidesClosing bool
-	hasTLS       bool
-	inProcess    bool
-	essential    bool
-	isLink       bool // the client says that it is a link, of this cluster or another
-	isLocalLink  bool // the client is a link that runs on this broker
-	isVisitor    bool // the end of its channels counts against no delivery limit: see entry.VisitorKey
-	bridge       bool // the client is a migration of this broker: see bridged.go
+	log            *slog.Logger
+	name           string // "127.0.0.1:54084 -> 127.0.0.1:5672"
+	id             string // unique in the cluster; identifies the owner of exclusive queues
+	user, vhost    string
+	clientID       string
+	countsAs       string
+	properties     amqp.Table
+	started        time.Time
+	heartbeat      time.Duration
+	hearsCancels   bool
+	sharesChannels bool
+	wholeBodies    bool
+	hidesClosing   bool
+	hasTLS         bool
+	inProcess      bool
+	essential      bool
+	isLink         bool // the client says that it is a link, of this cluster or another
+	isLocalLink    bool // the client is a link that runs on this broker
+	isVisitor      bool // the end of its channels counts against no delivery limit: see entry.VisitorKey
+	bridge         bool // the client is a migration of this broker: see bridged.go
 }
 
 func newClientInfo(client *Client, peer Peer) clientInfo {
 	info := clientInfo{
 		log: client.Log, name: client.Name, id: declare.GeneratedName(""), user: client.User, vhost: client.Vhost, clientID: client.ClientID,
 		properties: client.Properties, started: time.Now(), heartbeat: client.Heartbeat, hearsCancels: client.HearsCancels,
-		wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
+		sharesChannels: client.SharesChannels, wholeBodies: client.WholeBodies, inProcess: client.InProcess, essential: client.Essential,
 		hidesClosing: client.HidesClosing, hasTLS: client.HasTLS, countsAs: cmp.Or(client.CountsAs, figures.LabelAMQP091),
 	}
 	if info.inProcess { // The prefix marks this connection's exclusive queues as the broker's own, not a user's.

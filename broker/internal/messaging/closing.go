@@ -195,6 +195,7 @@ func (c *Connection) End(err error, beforeLastWrites func()) {
 	c.life.end()
 	c.supervisor.stop()
 	c.access.StopExpiry()
+	c.access.StopWatching()
 	beforeLastWrites()
 	c.outbox.Drain()
 	c.counters.count(&c.tally)

@@ -2,7 +2,6 @@ package messaging
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
@@ -11,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -82,7 +80,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	}
 	c.producers = producers{client: info}
 	c.access = access.Checker{
-		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Replica: &c.verifier,
+		Topology: s.metadata, Reader: &c.submitter, Connection: &c.life, Supervisor: &c.supervisor, Replica: &c.verifier,
 		Log: info.log, User: info.user, Vhost: info.vhost, ClientID: info.clientID,
 	}
 	c.access.SetIdentity(client.Identity)
@@ -156,25 +154,15 @@ func (c *Connection) OpenChannel(number uint16, sink Sink) (*Channel, error) {
 	return ch, nil
 }
 
-// Renew replaces the token with which the client has logged in. It closes the channels that consume
-// from queues that the new token may not read. After an error, the connection must fail. Renew does
+// Renew replaces the token with which the client has logged in. It ends the consumers that the new
+// token doesn't allow. After an error, the connection must fail. Renew does
 // nothing for a client that has logged in without a token.
 func (c *Connection) Renew(token string) *amqp.Error {
 	renewed, refusal := c.access.Renew(token)
 	if !renewed {
 		return refusal // It is nil for a login without a token.
 	}
-	for _, ch := range c.channels.all() {
-		ch.Await() // A consumer may be starting.
-	}
-	for _, s := range c.consumers.allConsumers() {
-		if declare.IsReplyQueue(s.queue.Name) { // A reply queue needs no permission.
-			continue
-		}
-		if refusal, is := errors.AsType[*amqp.Error](c.access.May(s.queue.Name, users.Read)); is {
-			s.channel.Fail(refusal)
-		}
-	}
+	c.endRevoked(true)
 	return nil
 }
 
@@ -201,8 +189,15 @@ func (c *Connection) Unflushed() bool { return c.submitter.hasWork() }
 // The reader calls it when it has handled all input that has arrived, so that batches are large.
 func (c *Connection) Flush() { c.submitter.flushAndCount() }
 
-// Attend does the work for which Peer.Interrupt was called. The consumers that have timed out end.
-func (c *Connection) Attend() { c.supervisor.attend() }
+// Attend does the work for which Peer.Interrupt was called. The consumers that have timed out or lost their rights
+// end. It reports whether there was any work.
+func (c *Connection) Attend() bool {
+	wasCalled := c.supervisor.attend()
+	if wasCalled && c.supervisor.rightsInDoubt.Swap(false) {
+		c.endRevoked(false)
+	}
+	return wasCalled
+}
 
 // MustPause reports whether the reader must call Pause before it handles its next piece of input.
 func (c *Connection) MustPause() bool { return c.outbox.MustPause() }
@@ -239,7 +234,7 @@ func (c *Connection) Pause(handleFirst func() bool, release func()) {
 		}
 		// Wait again if the reader was woken only to attend to its consumers. Also wait again after a hangup,
 		// because an alarm blocks the publishes that are still in the socket too.
-		again = c.supervisor.attend() || hungUp
+		again = c.Attend() || hungUp
 	}
 }
 

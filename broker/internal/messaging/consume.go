@@ -47,6 +47,7 @@ type consumer struct {
 	isAnnounced  bool // the ClientObserver knows it; the outbox's lock guards the field
 	prefetch     uint32
 	arguments    amqp.Table
+	binding      *Source         // see ConsumerSpec.Source
 	identities   *identities     // nil unless the client wants a unique id with each message: see identity.go
 	stream       *streamConsumer // nil unless the queue is a stream
 
@@ -78,6 +79,9 @@ type ConsumerSpec struct {
 	Exclusive bool
 	Arguments amqp.Table
 	Stream    *StreamSpec // if it is set, the queue must be a stream
+	// Source is the binding that the protocol has made for this subscription, or nil. The consumer ends when the user
+	// loses the right to it. An exclusive queue needs no Source, because all its bindings count.
+	Source *Source
 	// Puller makes the consumer pull: see Channel.SetCredit. The consumer must then be the channel's first and only
 	// consumer.
 	Puller Puller
@@ -93,9 +97,14 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	if m.Queue == declare.ReplyTo {
 		return ch.consumeReplyTo(ctx, m, started)
 	}
+	c := ch.conn
+	c.access.Watch()
 	q, err := ch.Declarer.QueueFor(m.Queue, users.Read)
 	if err != nil {
 		return err
+	}
+	if refusal := c.checkOwnBindings(q); refusal != nil {
+		return refusal
 	}
 	if refusal := topology.CheckConsumeArguments(q, m.Arguments); refusal != nil {
 		return refusal
@@ -103,7 +112,6 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	if err := ch.nameConsumer(&m); err != nil {
 		return err
 	}
-	c := ch.conn
 	b := c.submitter.buffer(q.Group)
 	if b == nil {
 		return notHere(q)
@@ -121,7 +129,7 @@ func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag
 	s := &consumer{
 		id: id, tag: m.Tag, channel: ch, queue: q, channelQueue: ch.newChannelQueue(q, b, id, m.Arguments),
 		noAck: m.NoAck, exclusive: m.Exclusive, prefetch: ch.prefetch.perConsumer.Load(), arguments: keptArguments(m.Arguments),
-		identities: identitiesFor(m.Arguments), stream: stream,
+		identities: identitiesFor(m.Arguments), stream: stream, binding: m.Source,
 	}
 	s.isOnlooker = m.Arguments[entry.OnlookerKey] == true
 	s.isVisitor = s.isOnlooker || m.Arguments[entry.VisitorKey] == true

@@ -124,6 +124,13 @@ func (cs *consumerSet) countConsumers() int {
 	return len(cs.byID)
 }
 
+// countOn returns the number of a channel's consumers.
+func (cs *consumerSet) countOn(ch *Channel) int {
+	cs.outbox.Lock()
+	defer cs.outbox.Unlock()
+	return len(ch.out.tags)
+}
+
 func (cs *consumerSet) allConsumers() []*consumer {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()

@@ -5,8 +5,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A consumer ends in one of four ways: the client cancels it, it times out, its queue is gone, or its channel
-// closes.
+// A consumer ends in one of five ways: the client cancels it, it times out, its right is revoked, its queue is gone,
+// or its channel closes.
 //
 // Some of its deliveries may still wait at that time. The writer holds back those beyond the consumer's own
 // prefetch, until liftWindow removes that limit. Those beyond the channel's shared prefetch are parked in
@@ -34,19 +34,19 @@ func (cs *consumerSet) finishCancel(s *consumer, answer bool) {
 	}
 }
 
-// endTimedOut removes a consumer that has timed out and is detached, and tells the client.
-func (cs *consumerSet) endTimedOut(s *consumer, why *amqp.Error) {
+// endDetached removes a consumer that the broker has detached after a timeout or a revocation, and tells the client.
+func (cs *consumerSet) endDetached(s *consumer, why *amqp.Error, timedOut bool) {
 	cs.outbox.Lock()
 	defer cs.outbox.Unlock()
 	out := &s.channel.out
 	cs.unregister(s.id)
-	// timeOut has sent the parked deliveries already, but a new leader may have delivered more since. Send those too,
+	// The caller has sent the parked deliveries already, but a new leader may have delivered more since. Send those too,
 	// so that they become unacked deliveries, which a later timeout takes back.
 	s.channel.prefetch.shared.sendAllTo(s, cs.outbox)
 	if out.tags[s.tag] == s {
 		cs.dropTag(s.channel, s.tag)
 		cs.tellCancelled(s.channel, s.tag)
-		s.channel.watchCancel(why, true) // The protocol may close the channel if the client overlooks the cancel.
+		s.channel.watchCancel(why, timedOut) // The protocol may close the channel if the client overlooks the cancel.
 	}
 }
 

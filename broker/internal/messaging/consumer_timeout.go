@@ -94,7 +94,7 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 		c.consumers.sendParked(s)
 	}
 	clientReads := c.outbox.AwaitDrained()
-	ch.takeBack(sub)
+	ch.takeBack(sub, queue.TimedOut)
 	// Some clients recognize this error by RabbitMQ's whole text.
 	why := amqp.PreconditionFailed("delivery acknowledgement on channel %d timed out. Timeout value used: %d ms. "+
 		"This timeout value can be configured, see consumers doc guide to learn more", ch.number, timeout.Milliseconds())
@@ -107,10 +107,15 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 		return // The consumer was cancelled earlier.
 	}
 	c.log.Info("consumer timed out", "channel", ch.number, "consumer", s.tag, "queue", s.queue.Name, "timeout", timeout)
+	s.detach()
+	c.consumers.endDetached(s, why, true)
+}
+
+// detach waits until the group has stopped delivering to the consumer.
+func (s *consumer) detach() {
 	detached := make(chan struct{})
 	s.channelQueue.buffer.group.Detach(s.id, func() { close(detached) })
 	<-detached
-	c.consumers.endTimedOut(s, why)
 }
 
 // watchCancel calls CancelWatcher.WatchCancel, if the protocol has it. Safe from any goroutine.
@@ -136,12 +141,13 @@ func (s *consumer) whyLost(unseen bool) *amqp.Error {
 	return topology.NoSuchQueue(q.Vhost, q.Name)
 }
 
-// takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change.
-func (ch *Channel) takeBack(sub subscription) {
+// takeBack requeues a subscription's unacked deliveries. Their delivery counts don't change. The reason is TimedOut,
+// or Released after a revocation.
+func (ch *Channel) takeBack(sub subscription, why queue.Reason) {
 	for from, ranges := range ch.unacked.expire(sub) { // Gets before and after a move use two channelQueues.
-		from.traceTimeout(ranges)
+		from.traceTakeBack(ranges, why)
 		from.buffer.group.Submit(&gateway.Submission{
-			Ops: queue.AppendReturn(raftgroup.TakeOps(), sub.queue, queue.TimedOut, ranges), NoTimeout: true,
+			Ops: queue.AppendReturn(raftgroup.TakeOps(), sub.queue, why, ranges), NoTimeout: true,
 			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: sub.queue, Ranges: ranges, Requeued: true}},
 		})
 		if !from.get {

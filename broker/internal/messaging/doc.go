@@ -55,6 +55,7 @@
 //	queues, exchanges, bindings   package declare; catalog.go for lookups; subscriber.go for slow subscribers
 //	publishes and confirms        publish.go, confirms.go, assembly.go; producers.go for idempotent producers
 //	consumers and Get             consume.go, prefetch.go, get.go; identity.go for exactly once
+//	a right that is revoked       revocation.go
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	a close                       channel.go, closing.go; unstored_acks.go for the acks that it waits for
 //	transactions                  tx.go

@@ -78,7 +78,7 @@ type Sink interface {
 	// AppendEnded confirms a cancel that the client has asked for (Channel.Cancel), like AMQP's basic.cancel-ok.
 	AppendEnded(dst []byte, consumer string) []byte
 	// AppendCancelled reports a cancel that the client has not asked for, like a basic.cancel from the server. The
-	// consumer's queue is deleted, or the consumer has timed out.
+	// consumer's queue is deleted, or the consumer has timed out or lost its right to read.
 	AppendCancelled(dst []byte, consumer string) []byte
 
 	// AppendClose says that the broker closes the channel.
@@ -91,9 +91,15 @@ type Sink interface {
 // CancelWatcher is a Sink whose clients may overlook Sink.AppendCancelled, and would then wait for ever.
 type CancelWatcher interface {
 	// WatchCancel says that the broker has cancelled a consumer, because the consumer has timed out (timedOut is
-	// set) or its queue was lost. It is not called for an ordinary deletion of the queue. The protocol may close the
-	// channel with the given error, so that the client notices. The rules for an Encode apply.
+	// set), or has lost its right or its queue. It is not called for an ordinary deletion of the queue. The protocol may
+	// close the channel with the given error, so that the client notices. The rules for an Encode apply.
 	WatchCancel(why *amqp.Error, timedOut bool)
+}
+
+// RightsChecker is a Peer with subscriptions that are no consumers of its own channels.
+type RightsChecker interface {
+	// CheckRights ends the subscriptions that the user may no longer have: see revocation.go. The reader calls it.
+	CheckRights()
 }
 
 // Delivery is a message for a consumer, or the answer to Get.

@@ -1,6 +1,7 @@
 package messaging
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
@@ -8,7 +9,7 @@ import (
 )
 
 // supervisor handles what happens to a connection's consumers without a request from the client: a queue is deleted,
-// or a delivery is overdue, which means that it has stayed unacked for longer than its consumer timeout.
+// a right may be revoked, or a delivery is overdue: it has stayed unacked for longer than its consumer timeout.
 // Other goroutines notice these events. But a channel belongs to the reader, so they call attendSoon, and the reader
 // then calls attend. Except for attend and endOverdue, the methods are safe from any goroutine.
 type supervisor struct {
@@ -20,7 +21,14 @@ type supervisor struct {
 	consumers *consumerSet
 	channels  *channelSet
 
-	timeouts overdue.Timer[*channelQueue] // checks periodically for overdue deliveries; has a lock of its own
+	timeouts      overdue.Timer[*channelQueue] // checks periodically for overdue deliveries; has a lock of its own
+	rightsInDoubt atomic.Bool                  // the reader must call Connection.endRevoked
+}
+
+// RecheckSoon implements access.Supervisor.
+func (v *supervisor) RecheckSoon() {
+	v.rightsInDoubt.Store(true)
+	v.attendSoon()
 }
 
 // attendSoon asks the reader to call attend, whether the reader pauses or waits for input.

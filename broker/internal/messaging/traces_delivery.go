@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // This file reports a delivery to the traces that match its message, and later how the delivery has ended: by an ack, a
@@ -164,11 +165,15 @@ func (s *channelQueue) traceRequeue(id entry.MessageID, reason traces.Reason) {
 // traceWritten reports the end of a delivery that needs no ack.
 func (s *channelQueue) traceWritten(id entry.MessageID) { s.traceEnd(id, traces.Acked, traces.NoAck) }
 
-// traceTimeout reports the requeue of the deliveries that a consumer has held for too long.
-func (s *channelQueue) traceTimeout(ranges []entry.Range) {
+// traceTakeBack reports the requeue of deliveries by Channel.takeBack.
+func (s *channelQueue) traceTakeBack(ranges []entry.Range, why queue.Reason) {
+	reason := traces.RightRevoked
+	if why == queue.TimedOut {
+		reason = traces.ConsumerTimeout
+	}
 	for _, r := range ranges {
 		for id := r.First; id <= r.Last && s.channel.tracer.hasTracedDeliveries(); id++ {
-			s.traceEnd(id, traces.Requeued, traces.ConsumerTimeout)
+			s.traceEnd(id, traces.Requeued, reason)
 		}
 	}
 }

@@ -29,17 +29,6 @@ func TestANewSecretEndsAPublisherThatMayOnlyRead(t *testing.T) {
 	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
 }
 
-func TestANewSecretEndsASubscriptionThatMayOnlyWrite(t *testing.T) {
-	b := start(t)
-	b.publisher()
-	bt.AddUser(t, b.Broker, "", ".*", ".*")
-	c := b.login("u")
-	c.Subscribe(one, "s", first, "")
-	bt.AddUser(t, b.Broker, "", ".*", "")
-	c.Call(proto.OK, proto.SASLAuthenticate, "PLAIN", st.Plain("u", "u"))
-	c.ExpectFields(proto.MetadataUpdate, proto.StreamUnavailable, "s")
-}
-
 func TestARefusedDeletionOfASuperStreamKeepsAllPartitions(t *testing.T) {
 	b := start(t)
 	b.publisher().Call(proto.OK, proto.CreateSuperStream, "my", []string{"my-0", "theirs"}, []string{"0", "1"}, none)

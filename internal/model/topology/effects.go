@@ -129,6 +129,9 @@ type Effects struct {
 	VhostsDeleted []string
 	// UsersDeleted names the deleted users. Their connections must be closed.
 	UsersDeleted []string
+	// RightsChanged names the users whose permissions or topic permissions have changed. Their consumers must be
+	// checked again.
+	RightsChanged []string
 	// LimitsChanged is set if a limit of a vhost or a user has changed.
 	LimitsChanged bool
 	// TracesChanged is set if a trace may have changed: the parameter that defines it, or the stream that holds its

@@ -12,8 +12,7 @@ type putTopicPermission struct {
 	remove, all bool
 }
 
-// apply raises s.access after a change, which invalidates the cached checks of permissions.
-func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
+func (o putTopicPermission) apply(s *State, fx *Effects) OpResult {
 	p := o.permission
 	switch {
 	case s.users.Named(p.User) == nil:
@@ -25,13 +24,13 @@ func (o putTopicPermission) apply(s *State, _ *Effects) OpResult {
 		if !s.users.DeleteTopicPermission(p.User, p.Vhost, p.Exchange, o.all) {
 			return OpResult{Code: Missing, Name: p.User}
 		}
-		s.access++
+		s.noteRights(p.User, fx)
 		return OpResult{}
 	}
 	if err := s.users.PutTopicPermission(p); err != nil {
 		return OpResult{Code: Invalid, Name: p.User}
 	}
-	s.access++
+	s.noteRights(p.User, fx)
 	return OpResult{}
 }
 

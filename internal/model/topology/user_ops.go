@@ -69,7 +69,7 @@ func (o deleteUser) apply(s *State, fx *Effects) OpResult {
 
 type putPermission struct{ permission users.Permission }
 
-func (o putPermission) apply(s *State, _ *Effects) OpResult {
+func (o putPermission) apply(s *State, fx *Effects) OpResult {
 	p := o.permission
 	if s.users.Named(p.User) == nil {
 		return OpResult{Code: NoUser, Name: p.User}
@@ -80,18 +80,24 @@ func (o putPermission) apply(s *State, _ *Effects) OpResult {
 	if err := s.users.PutPermission(p); err != nil {
 		return OpResult{Code: Invalid, Name: p.User}
 	}
-	s.access++
+	s.noteRights(p.User, fx)
 	return OpResult{}
 }
 
 type deletePermission struct{ user, vhost string }
 
-func (o deletePermission) apply(s *State, _ *Effects) OpResult {
+func (o deletePermission) apply(s *State, fx *Effects) OpResult {
 	if !s.users.DeletePermission(o.user, o.vhost) {
 		return OpResult{Code: Missing, Name: o.user}
 	}
-	s.access++
+	s.noteRights(o.user, fx)
 	return OpResult{}
+}
+
+// noteRights follows a change of a user's rights. It invalidates the cached checks of permissions.
+func (s *State) noteRights(user string, fx *Effects) {
+	s.access++
+	fx.RightsChanged = append(fx.RightsChanged, user)
 }
 
 // AppendPutUser creates a user, or changes a user's password hash and tags. The result is Refused

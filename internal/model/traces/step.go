@@ -49,6 +49,7 @@ const (
 	ByConsumer      Reason = "by_consumer"
 	ChannelClosed   Reason = "channel_closed"
 	ConsumerTimeout Reason = "consumer_timeout"
+	RightRevoked    Reason = "right_revoked"
 	BrokerLost      Reason = "broker_lost" // the consumer's broker; the step names no client
 
 	// DeadLettered and Discarded

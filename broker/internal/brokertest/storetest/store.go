@@ -191,6 +191,7 @@ func (s *Store) IsInGroup(q *topology.Queue) bool {
 
 type noObserver struct{}
 
+func (noObserver) OnRights([]string)                   {}
 func (noObserver) OnDeleted(_, _ []string)             {}
 func (noObserver) OnQueuesDeleted([]*topology.Queue)   {}
 func (noObserver) OnPolicies([]*topology.Queue)        {}

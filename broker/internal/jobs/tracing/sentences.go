@@ -208,6 +208,7 @@ func because(s *traces.Step) (text string) {
 		traces.RolledBack:        "its transaction was rolled back",
 		traces.ByConsumer:        "the consumer requeued it",
 		traces.ChannelClosed:     "the consumer's channel closed",
+		traces.RightRevoked:      "the consumer has lost its right to read",
 		traces.ConsumerTimeout:   "the consumer did not answer in time",
 		traces.BrokerLost:        "the consumer's broker was lost",
 		traces.WasRejected:       "it was rejected",

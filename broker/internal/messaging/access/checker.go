@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -79,6 +80,7 @@ type Checker struct {
 	Topology    Topology
 	Reader      Reader
 	Connection  Connection
+	Supervisor  Supervisor
 	Replica     Replica // nil if the topology is always current
 	Log         *slog.Logger
 	User, Vhost string
@@ -89,6 +91,11 @@ type Checker struct {
 	permits  permitCache
 	expiry   *time.Timer // nil if the login never expires
 	changes  uint64      // see Version
+
+	// See Watch.
+	isWatched atomic.Bool
+	recheck   *time.Timer
+	recheckAt time.Time
 }
 
 // SetIdentity must be called before the other methods. The identity may be nil for one of the topology's users.

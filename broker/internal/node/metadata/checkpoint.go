@@ -69,6 +69,7 @@ func (r *replica) adopt(state *topology.State) {
 	}
 	// Two empty lists mean that any user or vhost may have been deleted.
 	r.observer.OnDeleted(nil, nil)
+	r.observer.OnRights(nil)
 	r.observer.OnQueuesDeleted(deleted)
 	// The argument true means that any MQTT connection may have lost its session.
 	r.mqttChanged(nil, true)

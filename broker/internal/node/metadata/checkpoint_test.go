@@ -13,6 +13,7 @@ import (
 type deafObserver struct{ Observer }
 
 func (deafObserver) OnTracing([]string)                {}
+func (deafObserver) OnRights([]string)                 {}
 func (deafObserver) OnDeleted(_, _ []string)           {}
 func (deafObserver) OnQueuesDeleted([]*topology.Queue) {}
 

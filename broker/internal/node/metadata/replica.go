@@ -228,6 +228,9 @@ func (r *replica) notifyWatchers(fx *topology.Effects) {
 	if len(fx.UsersDeleted)+len(fx.VhostsDeleted) > 0 {
 		r.observer.OnDeleted(fx.UsersDeleted, fx.VhostsDeleted)
 	}
+	if len(fx.RightsChanged) > 0 {
+		r.observer.OnRights(fx.RightsChanged)
+	}
 }
 
 // outdateRoutes raises the version, so that connections check their cached routes again. It is the first of two rises

@@ -64,6 +64,9 @@ type Observer interface {
 	// OnDeleted is called on the topology's loop with deleted users and vhosts. Two empty lists mean
 	// that any user or vhost may have been deleted.
 	OnDeleted(users, vhosts []string)
+	// OnRights is called on the topology's loop with the users whose rights have changed. An empty list means that
+	// any user's rights may have changed.
+	OnRights(users []string)
 	// OnQueuesDeleted is called on the topology's loop.
 	OnQueuesDeleted([]*topology.Queue)
 	// OnPolicies is called on the topology's loop with the queues whose policies have changed.

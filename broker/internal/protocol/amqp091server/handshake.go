@@ -278,6 +278,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 		return fmt.Errorf("user %q: %w", given.User, err)
 	}
 	client.Properties, client.HearsCancels = ok.ClientProperties, s.can.cancelNotify
+	client.SharesChannels = true
 	return nil
 }
 

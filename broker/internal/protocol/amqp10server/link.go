@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -41,7 +40,6 @@ type link struct {
 	presettled bool   // all messages are settled by their sender
 	acks       bool   // the client's outcomes reach a queue
 	own        string // the queue that is deleted with the link, or ""
-	source     string // the queue from which the client receives, or ""
 
 	detached bool                  // the broker has sent detach, and waits for the client's
 	failure  atomic.Pointer[fault] // what another goroutine has found
@@ -184,7 +182,8 @@ func (l *link) fail(f *fault) {
 	l.conn.callAttend()
 }
 
-// recheckRights ends each session with a link that the user could no longer attach. It costs O(links).
+// recheckRights ends each session with a sender that the user could no longer attach. Package messaging checks the
+// receivers. It costs O(links).
 func (c *connection) recheckRights() {
 	for _, s := range c.sessions {
 		if s == nil {
@@ -199,11 +198,7 @@ func (c *connection) recheckRights() {
 }
 
 func (l *link) checkRights() (err error) {
-	switch {
-	case l.detached:
-	case l.source != "":
-		err = l.conn.Access().May(l.source, users.Read)
-	case l.target != nil && !l.target.bySubject:
+	if !l.detached && l.target != nil && !l.target.bySubject {
 		_, err = l.Publisher.IsRouted(l.target.exchange, l.target.key)
 	}
 	return err
@@ -270,6 +265,10 @@ func (s sink) AppendCancelled(dst []byte, _ string) []byte {
 }
 
 func (s sink) AppendClose(dst []byte, e *amqp.Error) []byte {
-	s.fail(faultOf(e))
+	f := faultOf(e)
+	if e.Code == amqp.CodeAccessRefused { // The link has lost its right to read. The session's other links go on.
+		f.scope = ofLink
+	}
+	s.fail(f)
 	return dst
 }

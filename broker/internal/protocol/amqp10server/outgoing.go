@@ -61,9 +61,6 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		}
 	}
 	l.acks = !spec.NoAck
-	if answer != nil { // Direct replies need no permission.
-		l.source = spec.Queue
-	}
 	if err == nil {
 		err = l.consume(ctx, spec)
 	}

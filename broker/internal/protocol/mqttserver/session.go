@@ -88,6 +88,9 @@ func (c *connection) resume(ctx context.Context, session *mqttstate.Session, pre
 		present = false // The client must subscribe again.
 		c.batch.parts |= mqttstate.SubscriptionsPart | mqttstate.FlightsPart
 	}
+	if err := c.checkSubscriptions(); err != nil {
+		return false, err
+	}
 	if present {
 		c.parseFlights(session.Flights)
 	}

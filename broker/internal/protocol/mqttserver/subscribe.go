@@ -63,6 +63,7 @@ func (c *connection) commitEnded(ctx context.Context, ended ...*subscription) er
 
 // subscribe handles SUBSCRIBE.
 func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subscription) (err error) {
+	c.Access().Watch()
 	c.sender.pause() // SUBACK and the retained messages must precede newer messages.
 	r := subscribeRequest{conn: c}
 	results := make([]mqtt.Reason, len(list))

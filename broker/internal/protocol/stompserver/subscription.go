@@ -92,6 +92,7 @@ func (ch *channel) start(ctx context.Context, f *stomp.Frame, d destination, spe
 	}
 	if err == nil && d.exchange != "" {
 		err = ch.finish(ch.Declarer.Bind(ctx, topology.Binding{Source: d.exchange, Destination: ch.queue, RoutingKey: d.key}, func() {}))
+		spec.Source = &messaging.Source{Exchange: d.exchange, Key: d.key}
 	}
 	spec.Queue = ch.queue
 	if err == nil {

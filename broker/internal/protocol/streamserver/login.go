@@ -135,7 +135,7 @@ func refusalOf(err error) error {
 }
 
 // renew handles SASLAuthenticate on an open connection. A refusal ends the connection. Otherwise the
-// publishers and subscriptions end whose permissions are gone.
+// publishers end whose permissions are gone. Package messaging checks the subscriptions.
 func (c *connection) renew(ctx context.Context) {
 	given, err := c.credentials()
 	switch {
@@ -161,8 +161,5 @@ func (c *connection) renew(ctx context.Context) {
 	}
 	for _, p := range base.InKeyOrder(c.publishers) {
 		p.endIfRefused(users.Write)
-	}
-	for _, s := range base.InKeyOrder(c.subscriptions) {
-		s.endIfRefused(users.Read)
 	}
 }
