@@ -211,6 +211,9 @@ type Config struct {
 	ClusterTLSCert, ClusterTLSKey, ClusterTLSCA string
 	// NATS is the URL of an external NATS cluster to be used as the backbone.
 	NATS string
+	// NATSCreds is the path of a credentials file for the login at that cluster, and NATSNKey the path of an NKey seed
+	// file. At most one of them is set.
+	NATSCreds, NATSNKey string
 	// AdminUser and AdminPassword create a first administrator, for brokers that can't be reached
 	// over loopback. They are ignored once a user other than guest exists. Default: none.
 	AdminUser, AdminPassword string
@@ -371,7 +374,7 @@ func (c Config) mustJoin() bool { return len(c.Join) > 0 && len(c.Cluster) == 0 
 func (c Config) backboneConfig(source *certificates.Source) backbone.Config {
 	return backbone.Config{
 		Name: c.Name, Peers: c.Cluster, Listen: c.Backbone, Secret: c.ClusterSecret, TLS: source, NATS: c.NATS, Bus: c.Machine.Bus,
-		MaxMessage: int(c.MaxMessageSize) + 64<<20, Logger: c.Logger,
+		NATSCredentials: c.NATSCreds, NATSNKey: c.NATSNKey, MaxMessage: int(c.MaxMessageSize) + 64<<20, Logger: c.Logger,
 	}
 }
 

@@ -72,6 +72,7 @@ func (c Config) validate() error {
 	if !c.clustered() && (c.Backbone != "" || c.NATS != "") {
 		refuse("backbone", "a backbone address or NATS URL is given, but no cluster")
 	}
+	c.validateNATSLogin(refuse)
 	c.validateJoin(refuse)
 	c.validateStandby(refuse)
 	if c.Founders != "" && c.Founders != foundersAll && c.Founders != foundersMajority {
@@ -177,6 +178,15 @@ func (c Config) validateJoin(refuse func(flag, format string, args ...any)) {
 		if _, _, err := net.SplitHostPort(at); err != nil {
 			refuse("join", "join: address %q: write HOST:PORT, the backbone address of a broker in the cluster", at)
 		}
+	}
+}
+
+func (c Config) validateNATSLogin(refuse func(flag, format string, args ...any)) {
+	if c.NATS == "" && c.NATSCreds != "" {
+		refuse("nats-creds", "a credentials file for NATS is given, but no NATS URL")
+	}
+	if c.NATS == "" && c.NATSNKey != "" {
+		refuse("nats-nkey", "an NKey file for NATS is given, but no NATS URL")
 	}
 }
 

@@ -272,3 +272,7 @@ data: /var/lib/mirrormq
 # directly. The cluster-tls-… files then apply to its servers, and the CA alone may be enough.
 # Its user needs the subjects mirrormq.>: see "On your own NATS" under "Security" in the manual.
 #nats: nats://nats.example.com:4222
+
+# The login at that NATS, if its URL has none: a credentials file, or else a file with an NKey seed.
+#nats-creds: /etc/mirrormq/nats.creds
+#nats-nkey: /etc/mirrormq/nats.nk

@@ -104,6 +104,11 @@ func openNATSInbox(c *Config, url, subject string, options ...nats.Option) (inbo
 	if err != nil {
 		return nil, err
 	}
+	return newNATSInbox(c, nc, subject)
+}
+
+// newNATSInbox takes over a connection. It closes the connection after an error.
+func newNATSInbox(c *Config, nc *nats.Conn, subject string) (inbox, error) {
 	replies, err := nc.SubscribeSync(subject)
 	if err != nil {
 		nc.Close()

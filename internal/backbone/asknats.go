@@ -15,7 +15,6 @@ const maxOutsiders = 128
 
 // askNATS sends the request through the external NATS servers, which deliver it to one broker.
 func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
-	hosts, _ := c.natsHosts() // The URLs were validated.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	failed := func(_ *nats.Conn, _ *nats.Subscription, err error) {
@@ -23,18 +22,12 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 			cancel(refusal{fmt.Errorf("%s: %w", deniedSubjects, err)})
 		}
 	}
-	nc, err := nats.Connect(c.NATS, append(c.remoteTLS(),
-		nats.Name("mirrormq "+c.Name+" asks to join"), nats.Timeout(reachTime), nats.NoReconnect(), nats.ErrorHandler(failed))...)
+	link, err := dialAnyServer(ctx, &c, "asks to join", nats.ErrorHandler(failed))
 	if err != nil {
-		if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) {
-			err = refusal{err}
-		} else if !errors.Is(err, nats.ErrNoServers) { // ErrNoServers is not permanent: NATS may start later.
-			err = markPermanent(ctx, err)
-		}
-		return nil, fmt.Errorf("NATS at %s: %w", hosts, err)
+		return nil, err
 	}
-	defer nc.Close()
-	answer, err := askPastOutsiders(ctx, &c, nc, request)
+	defer link.close()
+	answer, err := askPastOutsiders(ctx, &c, link.Conn, request)
 	switch {
 	case err == nil:
 		return answer, nil
@@ -43,7 +36,25 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 	case errors.Is(err, nats.ErrNoResponders):
 		err = errors.New("no broker there accepts join requests: the release is too old, or no broker is ready yet")
 	}
-	return nil, fmt.Errorf("through NATS at %s: %w", hosts, err)
+	return nil, fmt.Errorf("through NATS at %s: %w", link.server.address(), err)
+}
+
+// dialAnyServer connects to a random one of the configured servers, so that a repeated request gets past a server that
+// has lost its routes.
+func dialAnyServer(ctx context.Context, c *Config, purpose string, options ...nats.Option) (*natsLink, error) {
+	dialer := newNATSDialer(c)
+	var problems []error
+	for _, s := range resolve(ctx, dialer.urls) {
+		link, err := dialer.dial(ctx, s, purpose, options...)
+		switch {
+		case err == nil:
+			return link, nil
+		case !errors.Is(err, errSilentServer):
+			err = markPermanent(ctx, err)
+		}
+		problems = append(problems, fmt.Errorf("NATS at %s: %w", s.address(), err))
+	}
+	return nil, multiError{problems}
 }
 
 // askPastOutsiders repeats a request until it reaches a broker that accepts this one's secret. If it reaches none,

@@ -33,6 +33,7 @@ type Backbone struct {
 	members  *membership
 	detours  detours
 	gate     gate                      // only for external NATS
+	uplink   *uplink                   // only for external NATS
 	heardBy  [maxBrokers]atomic.Uint64 // by broker number: the peer's epoch if the peer hears this broker, else 0
 	epochs   [maxBrokers]atomic.Uint64 // like heardBy, but the value is also 0 while a lane to the peer is dead
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead lane, else 0
@@ -92,6 +93,9 @@ func (b *Backbone) start() error {
 		go c.w.run()
 	}
 	go b.members.run()
+	if b.uplink != nil {
+		b.uplink.start()
+	}
 	if embeddedOf(b) != nil {
 		b.watching.Go(b.watchRoutes)
 	}
@@ -327,6 +331,9 @@ func (b *Backbone) Close() error {
 		close(b.members.stop)
 		<-b.members.done
 		b.watching.Wait()
+		if b.uplink != nil {
+			b.uplink.stop() // A writer may wait for a frozen server.
+		}
 		for _, c := range b.conns {
 			c.w.close()
 		}

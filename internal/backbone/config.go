@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -54,6 +53,9 @@ type Config struct {
 	// to use in place of the embedded server. That cluster's MaxPending must be at least 2 × Transit
 	// for each broker. Its max_payload bounds the size of frames.
 	NATS string
+	// NATSCredentials is the path of a file with a user's JWT and seed, and NATSNKey the path of a file with only
+	// a seed. One of them may be set, for the login at the external servers.
+	NATSCredentials, NATSNKey string
 	// Bus replaces the embedded server, unless NATS is set. It checks neither Secret nor TLS. Default: none.
 	Bus Bus
 
@@ -218,8 +220,7 @@ func (c Config) ValidateLinks() error { return c.withDefaults().validateLinks() 
 
 func (c Config) validateLinks() error {
 	if c.NATS != "" {
-		_, err := c.natsHosts()
-		return err
+		return c.validateNATS()
 	}
 	for name, address := range c.Peers {
 		if _, _, err := net.SplitHostPort(address); err != nil {
@@ -234,25 +235,6 @@ func (c Config) validateLinks() error {
 		return fmt.Errorf("%w: routes on %s need TLS or a secret", ErrConfig, c.Listen)
 	}
 	return nil
-}
-
-// natsHosts returns the hosts of the URLs in c.NATS, without their passwords. It does not wrap the
-// error from net/url, which may quote part of a password.
-func (c Config) natsHosts() (string, error) {
-	var hosts []string
-	for i, text := range strings.Split(c.NATS, ",") {
-		text = strings.TrimSpace(text)
-		if text != "" && !strings.Contains(text, "://") {
-			text = "nats://" + text // The same default as in nats.go.
-		}
-		u, err := url.Parse(text)
-		if err != nil || (text != "" && u.Hostname() == "") {
-			return "", fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
-				ErrConfig, i+1)
-		}
-		hosts = append(hosts, u.Host)
-	}
-	return strings.Join(hosts, ", "), nil
 }
 
 // IsLoopback reports whether only this machine can reach a host. It does no DNS lookup.

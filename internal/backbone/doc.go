@@ -9,7 +9,7 @@
 // Nothing is retransmitted, because only the owner knows how to recover: raft probes again; a
 // gateway resends its submissions, and the state machine drops the duplicates.
 //
-// An external cluster is reached with nats.go. The embedded server is reached with our own client
+// An external cluster is reached with nats.go, through one server at a time (uplink.go). The embedded server is reached with our own client
 // ([local]) over an in-process pipe. For each class of traffic, a writer goroutine writes to the pipe
 // and a reader goroutine calls the handler, with no other goroutine in between. nats_internals.go
 // lists where this package relies on more than the server's public API, and why.

@@ -2,6 +2,7 @@ package backbone
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -176,7 +177,7 @@ func (l *lateLogins) Check(server.ClientAuthentication) bool { return l.left.Add
 // newNATS starts a NATS server in this process.
 func newNATS(t *testing.T, options server.Options) *server.Server {
 	t.Helper()
-	options.Host, options.Port, options.NoSigs, options.NoLog = "127.0.0.1", server.RANDOM_PORT, true, true
+	options.Host, options.Port, options.NoSigs, options.NoLog = "127.0.0.1", cmp.Or(options.Port, server.RANDOM_PORT), true, true
 	s, err := server.NewServer(&options)
 	testsupport.Must(t, err)
 	s.Start()
@@ -236,7 +237,7 @@ func TestBrokersJoinThroughExternalNATS(t *testing.T) {
 func TestRefusedNATSLoginsAreRetried(t *testing.T) {
 	t.Parallel()
 	logins := &lateLogins{}
-	logins.left.Store(2 * 4 * int64(classes)) // By default nats.go gives up at a connection's second refusal.
+	logins.left.Store(10)
 	s := newNATS(t, server.Options{CustomClientAuthentication: logins})
 	refused := &lines{wake: make(chan struct{}, 1), want: "Authorization Violation"}
 	c := newCluster(t, 2, func(c *Config) {

@@ -115,7 +115,8 @@ func incarnationIn(k kind, body []byte) uint64 {
 // gate holds what a broker on external NATS knows of the senders of frames. Its arrays are indexed by broker number.
 type gate struct {
 	admitted [maxBrokers]atomic.Uint64 // the epoch of the last admitted hello
-	// The goroutine that receives the hellos owns the next two fields.
+	greeted  [maxBrokers]atomic.Int64  // when that hello came, as the time since Backbone.began
+	// The lock remote.receiving of the class Beats guards the next two fields.
 	refusedSince [maxBrokers]time.Time // the first refusal since the last admitted hello, or zero
 	warned       [maxBrokers]time.Time
 	// denials limits the log lines about NATS's permissions.
@@ -141,23 +142,67 @@ func (c *conn) receiveExternal(nc *nats.Conn, m *nats.Msg) {
 
 func (b *Backbone) admitsHello(nc *nats.Conn, m *nats.Msg, h head, body []byte) bool {
 	isPeer, name := b.roster().has(h.sender), b.name(h.sender)
+	judged := b.judgeHello(nc, m, h, body)
 	switch {
-	case b.config.isProved(m):
+	case judged == helloRefused:
 		if isPeer {
-			b.config.Exceptions.NoteProof(name)
+			b.noteRefusal(h.sender, time.Now())
 		}
-	case b.config.needsNoProof(nc, m):
-	case !isPeer:
 		return false
-	case !b.config.Exceptions.IsExempt(name, incarnationIn(h.kind, body)):
-		b.noteRefusal(h.sender, time.Now())
-		return false
-	case b.gate.admitted[h.sender].Load() != h.epoch:
+	case judged == helloProved && isPeer:
+		b.config.Exceptions.NoteProof(name)
+	case judged == helloExempt && b.gate.admitted[h.sender].Load() != h.epoch:
 		b.config.Logger.Warn("a member has another cluster secret than this broker: it stays a member, but give all brokers the same secret", "broker", name)
 	}
 	b.gate.admitted[h.sender].Store(h.epoch)
+	b.gate.greeted[h.sender].Store(int64(time.Since(b.began)))
 	b.gate.refusedSince[h.sender] = time.Time{}
 	return true
+}
+
+// helloJudgment says whether, and why, the gate admits a hello.
+type helloJudgment uint8
+
+const (
+	helloRefused  helloJudgment = iota
+	helloProved                 // the sender has the secret
+	helloUnproved               // the sender or the server is too old for a proof
+	helloExempt                 // see Exceptions.IsExempt
+)
+
+// judgeHello changes nothing, so any goroutine may call it.
+func (b *Backbone) judgeHello(nc *nats.Conn, m *nats.Msg, h head, body []byte) helloJudgment {
+	switch {
+	case b.config.isProved(m):
+		return helloProved
+	case b.config.needsNoProof(nc, m):
+		return helloUnproved
+	case b.roster().has(h.sender) && b.config.Exceptions.IsExempt(b.name(h.sender), incarnationIn(h.kind, body)):
+		return helloExempt
+	}
+	return helloRefused
+}
+
+// greeterOf returns the set with the sender of a hello that the gate would admit. For other frames, the set is empty.
+func (b *Backbone) greeterOf(nc *nats.Conn, m *nats.Msg) uint64 {
+	h, body, err := parseHead(m.Data)
+	if err != nil || !h.kind.holdsHello() || !b.enter() {
+		return 0
+	}
+	defer b.exit()
+	if b.judgeHello(nc, m, h, body) == helloRefused {
+		return 0
+	}
+	return 1 << h.sender
+}
+
+// greetedSince returns the set of peers from which the gate has admitted a hello since the given time.
+func (b *Backbone) greetedSince(since time.Time) (set uint64) {
+	for _, n := range b.roster().others {
+		at := time.Duration(b.gate.greeted[n].Load())
+		set = withBit(set, n, at > 0 && at >= since.Sub(b.began))
+	}
+	return set
 }
 
 // noteRefusal warns if only an outsider has used a peer's name for a while. Beside the real peer, it concerns nobody.

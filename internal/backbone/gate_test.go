@@ -130,11 +130,12 @@ func TestNATSMustAllowOnlyTheDocumentedSubjects(t *testing.T) {
 
 	var log keptLog
 	denied := newCluster(t, 2, func(c *Config) {
-		c.NATS, c.Logger = "nats://denied:denied@"+s.Addr().String(), slog.New(slog.NewTextHandler(&log, nil))
+		c.NATS, c.Logger = "nats://denied:denied@"+s.Addr().String(), slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	})
 	b1 := denied.start("b1")
 	wait.For(t, "many denied frames", func() bool {
-		return b1.b.conns[Beats].bus.(*remote).nc.Stats().OutMsgs > 10 && log.String() != ""
+		link := b1.b.uplink.remotes[Beats].link.Load()
+		return link != nil && link.Stats().OutMsgs > 10 && log.String() != ""
 	})
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "level=ERROR") || !strings.Contains(got, "mirrormq.>") {
 		t.Errorf("got the log\n%s\nwant one error that names the subjects", got)

@@ -2,94 +2,80 @@ package backbone
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
-	"log/slog"
 	"math"
-	"time"
+	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/mirrormq/mirrormq/internal/base/longlock"
 )
 
 // externalCarrier is the carrier for Config.NATS.
 type externalCarrier struct{}
 
-func (externalCarrier) start(*Backbone) error             { return nil }
-func (externalCarrier) connect(c *conn) (natsConn, error) { return newRemote(c) }
+func (externalCarrier) start(b *Backbone) error {
+	b.uplink = newUplink(b)
+	return nil
+}
+
+func (externalCarrier) connect(c *conn) (natsConn, error) { return c.b.uplink.remotes[c.class], nil }
 
 func (externalCarrier) ask(ctx context.Context, c Config, _ []string, request []byte) ([]byte, error) {
 	return askNATS(ctx, c, request)
 }
 
+// openInbox uses the server of the hellos, because that one reaches the most peers.
 func (externalCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
-	return openNATSInbox(&b.config, b.config.NATS, subject, append(b.config.remoteTLS(),
-		nats.Name("mirrormq "+b.config.Name+" asks other brokers"), nats.ErrorHandler(b.conns[Beats].failedExternal))...)
-}
-
-// remote is one traffic class's connection to the external NATS servers.
-type remote struct {
-	nc     *nats.Conn
-	config *Config
-}
-
-// newRemote connects, and subscribes to this broker's messages and to NATS's "no responders" replies.
-// If the servers are unreachable, nats.go retries in the background.
-func newRemote(c *conn) (*remote, error) {
-	config := c.b.config
-	o := []nats.Option{
-		nats.Name("mirrormq " + config.Name + " " + c.class.String()),
-		nats.NoEcho(), nats.SkipSubjectValidation(),
-		// Reconnect forever, even if the servers refuse the credentials: the refusal may be temporary.
-		nats.MaxReconnects(-1), nats.IgnoreAuthErrorAbort(), nats.ReconnectBufSize(-1),
-		nats.ReconnectWait(reconnectWait), nats.ReconnectJitter(20*time.Millisecond, 20*time.Millisecond),
-		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { c.disconnected(err) }),
-		nats.ReconnectErrHandler(unreachable(config.Logger, c.class)),
-		nats.ConnectHandler(c.connected), nats.ReconnectHandler(c.connected),
-		nats.ErrorHandler(c.failedExternal),
-		nats.RetryOnFailedConnect(true), nats.Timeout(time.Second),
-		nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2),
+	beats := b.uplink.remotes[Beats].link.Load()
+	if beats == nil {
+		return nil, nats.ErrDisconnected
 	}
-	nc, err := nats.Connect(config.NATS, append(o, config.remoteTLS()...)...)
+	link, err := b.uplink.dialer.dial(context.Background(), beats.server, "asks other brokers",
+		nats.ErrorHandler(b.conns[Beats].failedExternal), nats.SyncQueueLen(maxReplies))
 	if err != nil {
 		return nil, err
 	}
-	c.connected(nc)
-	if err := c.subscribe(nc); err != nil {
-		nc.Close()
-		return nil, err
-	}
-	return &remote{nc, &c.b.config}, nil
+	return newNATSInbox(&b.config, link.Conn, subject)
 }
 
-// remoteTLS returns options that verify the external servers and present this broker's certificate.
-func (c Config) remoteTLS() []nats.Option {
-	if c.TLS == nil {
-		return nil
-	}
-	return []nats.Option{nats.ClientTLSConfig(
-		func() (tls.Certificate, error) { return *c.TLS.Certificate(), nil },
-		func() (*x509.CertPool, error) { return c.TLS.Authorities(), nil },
-	)}
+// remote is one traffic class's connection to the external NATS servers. The uplink gives it a link, and replaces that.
+type remote struct {
+	c    *conn
+	link atomic.Pointer[natsLink] // nil while there is none
+	// receiving is held while a frame is handled. The last frame of a closed link may overlap with the next link's first.
+	receiving longlock.Mutex
 }
 
-// unreachable returns a handler that logs connection errors. The handler logs a new error at once,
-// and a repeated error once a minute. Only the handler of one class logs, since all classes use the
-// same servers and credentials. nats.go calls the handler on one goroutine.
-func unreachable(logger *slog.Logger, class Class) nats.ConnErrHandler {
-	last, warned := "", time.Time{}
-	return func(_ *nats.Conn, err error) {
-		if class != Beats || err == nil || errors.Is(err, nats.ErrNoServers) || (err.Error() == last && time.Since(warned) < time.Minute) {
-			return
-		}
-		last, warned = err.Error(), time.Now()
-		logger.Warn("can't connect to NATS: retrying", "err", err)
+// use takes a link, and subscribes to this broker's messages and to NATS's "no responders" replies.
+func (r *remote) use(link *natsLink) error {
+	if limit := link.MaxPayload(); limit > 0 {
+		r.c.b.serverPayload.Store(limit)
+	}
+	r.link.Store(link)
+	return r.subscribe(link.Conn)
+}
+
+// drop closes the link, if there is one, and breaks the class's lanes.
+func (r *remote) drop() {
+	link := r.link.Swap(nil)
+	if link == nil {
+		return
+	}
+	link.close()
+	if !r.c.b.closing.Load() && r.c.b.enter() {
+		defer r.c.b.exit()
+		r.c.out.lostAll("the connection to NATS is lost")
 	}
 }
 
-func (c *conn) subscribe(nc *nats.Conn) error {
-	config := c.b.config
-	sub, err := nc.Subscribe(c.b.ownSubject(c.class), func(m *nats.Msg) { c.receiveExternal(nc, m) })
+func (r *remote) subscribe(nc *nats.Conn) error {
+	c, config := r.c, r.c.b.config
+	sub, err := nc.Subscribe(c.b.ownSubject(c.class), func(m *nats.Msg) {
+		r.receiving.Lock()
+		defer r.receiving.Unlock()
+		c.receiveExternal(nc, m)
+	})
 	if err != nil {
 		return err
 	}
@@ -117,13 +103,6 @@ func (c *conn) subscribe(nc *nats.Conn) error {
 	return err
 }
 
-// connected is called on each connect, and records how large a frame the external server allows.
-func (c *conn) connected(nc *nats.Conn) {
-	if limit := nc.MaxPayload(); limit > 0 {
-		c.b.serverPayload.Store(limit)
-	}
-}
-
 // deniedSubjects tells the operator what to do about a violation of NATS's permissions.
 const deniedSubjects = "NATS denies this broker its subjects: allow its user to publish and subscribe to mirrormq.>"
 
@@ -137,17 +116,21 @@ func (c *conn) failedExternal(_ *nats.Conn, _ *nats.Subscription, err error) {
 }
 
 func (r *remote) publish(i item) error {
+	link := r.link.Load()
 	switch {
+	case link == nil:
+		return nats.ErrDisconnected
 	case i.isReply, kind(i.bytes[0]).holdsHello():
-		return r.config.publishProved(r.nc, i.subject, i.reply, i.bytes)
+		return r.c.b.config.publishProved(link.Conn, i.subject, i.reply, i.bytes)
 	case i.reply != "":
-		return r.nc.PublishRequest(i.subject, i.reply, i.bytes)
+		return link.PublishRequest(i.subject, i.reply, i.bytes)
 	}
-	return r.nc.Publish(i.subject, i.bytes)
+	return link.Publish(i.subject, i.bytes)
 }
 
 // flush does nothing. nats.go flushes on a goroutine of its own, and calling its Flush method would
 // wait for the server's answer.
 func (r *remote) flush() error { return nil }
 
-func (r *remote) close() { r.nc.Close() }
+// close does nothing, because the uplink owns the link.
+func (r *remote) close() {}

@@ -16,7 +16,6 @@ const foreignTexts = "foreign_texts.go"
 // mayReadTexts lists the functions that read an error's text, but learn no cause from it.
 var mayReadTexts = map[string]string{
 	"internal/wire/amqp/error.go Error.Reason":  "takes off the code's name that the constructor has put on",
-	"internal/backbone/remote.go unreachable":   "logs the same error only once a minute",
 	"cli/internal/diagnose/diagnose.go explain": "does not print the same sentence twice",
 }
 

@@ -97,11 +97,18 @@ func serveFlags() []cli.Flag {
 		text("cluster-tls-cert", "", "certificate for TLS between the brokers, for this broker's host in --cluster: PEM file at `PATH`"),
 		text("cluster-tls-key", "", "key of --cluster-tls-cert: PEM file at `PATH`"),
 		text("cluster-tls-ca", "", "the CA that signs the certificates of all brokers: PEM file at `PATH`"),
-		text("nats", "", "use the external NATS cluster at `URL` as the backbone"),
 		duration("publish-timeout", 30*time.Second, "nack a publish if neither it nor an earlier one is completed within `TIME`"),
 	}
-	flags = slices.Concat(flags, placementFlags(), foundingFlags(), partitionFlags(), pageFlags(), linkFlags(), eventFlags(), protocolFlags(), seedFlags())
+	flags = slices.Concat(flags, natsFlags(), placementFlags(), foundingFlags(), partitionFlags(), pageFlags(), linkFlags(), eventFlags(), protocolFlags(), seedFlags())
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
+}
+
+func natsFlags() []cli.Flag {
+	return []cli.Flag{
+		text("nats", "", "use the external NATS cluster at `URL` as the backbone; a comma-separated list names several of its servers"),
+		text("nats-creds", "", "log in at --nats with the credentials file at `PATH`, which holds a user's JWT and seed"),
+		text("nats-nkey", "", "log in at --nats with the NKey seed in the file at `PATH`"),
+	}
 }
 
 // pageFlags returns the flags for the web page and the HTTP API.
@@ -269,7 +276,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		ConsumerTimeout: c.Duration("consumer-timeout"),
 		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
-		Backbone: c.String("backbone"), NATS: c.String("nats"),
+		Backbone: c.String("backbone"), NATS: c.String("nats"), NATSCreds: c.String("nats-creds"), NATSNKey: c.String("nats-nkey"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		PauseMinority: c.Bool("pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
