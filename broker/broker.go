@@ -39,6 +39,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backlogs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -82,6 +83,7 @@ type Broker struct {
 	registry  *metrics.Registry // nil until Broker.start
 	earlyTick wakeup            // wakes the gatewayTicker
 	tap       traces.Tap
+	backlogs  backlogs.Guard
 
 	majorityInDoubt wakeup // wakes the partitionWatch
 

@@ -151,8 +151,9 @@ type Config struct {
 	// ReplayRate limits the readers of streams' old messages while queues get messages, in bytes per second
 	// and processor. Default 32 MiB. A negative value means no limit.
 	ReplayRate int64
-	// SubscriberLimit is how many bytes of messages may wait in the queues that the broker makes for one connection of
-	// STOMP or AMQP 1.0. Beyond it, the subscriber is disconnected. Default 32 MiB. A negative value means no limit.
+	// SubscriberLimit is how many bytes of messages may wait for a clean MQTT session, or in the temporary queues of a
+	// connection of STOMP or AMQP 1.0. Beyond it, the subscriber is disconnected. By default, those that are furthest
+	// behind are disconnected when the memory runs short. A negative value means no limit.
 	SubscriberLimit int64
 	// FrameMax is the maximum frame size in bytes that the broker proposes in connection.tune. Default
 	// 131072, at least 4096.
@@ -278,7 +279,6 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MemoryLimit, machineMemory()*2/5)
 	setDefault(&c.DiskFreeLimit, 512<<20)
 	setDefault(&c.ReplayRate, 32<<20)
-	setDefault(&c.SubscriberLimit, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)
 	setDefault(&c.PublishTimeout, 30*time.Second)
 	setDefault(&c.MemoryQueueGrace, 2*time.Second)

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/api/httpserver"
@@ -123,13 +125,17 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		Shared: b.serverSettings(),
 		AMQP:   b.amqpConfig(),
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
-		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause},
+		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, SubscriberLimit: b.config.SubscriberLimit},
 		Stream: streamserver.Server{
 			Advertised: b.cluster.Statuses.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
 		},
 	})
 	b.server = all.Transport
+	if b.config.SubscriberLimit == 0 { // The memory is the limit.
+		b.backlogs.Add(all.MQTT.Backlogs)
+		b.backlogs.Add(b.groups.Get(b.metadata.MemoryGroup()).Bounds.Source(b.memoryLog))
+	}
 	b.startSteward(all.MQTT)
 	b.operations.Serve(b.messaging, all, newPluginSwitch(b, all).apply)
 }
@@ -201,7 +207,7 @@ func (b *Broker) subscriberBound() func(entry.QueueID, messaging.Subscriber) {
 	return func(q entry.QueueID, s messaging.Subscriber) {
 		bound := bounds.Bound{
 			Subscriber: s.ID, IsHeldUp: s.IsHeldUp, Exceeded: s.Exceeded,
-			Bytes: b.config.SubscriberLimit, IsLowOnMemory: b.messaging.IsLowOnMemory,
+			Bytes: cmp.Or(b.config.SubscriberLimit, math.MaxInt64), IsLowOnMemory: b.messaging.IsLowOnMemory,
 		}
 		b.groups.Get(b.metadata.MemoryGroup()).Bounds.Watch(q, bound)
 	}

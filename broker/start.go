@@ -82,6 +82,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.alarms = alarms.New(alarms.Config{
 		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
 		FreeSpace: b.checkpointNow, MemoryUses: b.usage.memoryUses, DiskUses: b.usage.diskUses, Logger: b.logger,
+		Backlogs: &b.backlogs,
 	})
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)

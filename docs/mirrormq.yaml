@@ -170,9 +170,9 @@ data: /var/lib/mirrormq
 # The largest message. The broker needs 16 times this size in memory.
 #max-message-size: 16MiB
 
-# Disconnect a subscriber of STOMP or AMQP 1.0 if more than this size waits in its temporary queues.
-# 0 means no limit.
-#subscriber-limit: 32MiB
+# Disconnect a subscriber of MQTT, STOMP or AMQP 1.0 if more than this size waits in memory for it.
+# auto disconnects those that are furthest behind when memory runs short. 0 means no limit.
+#subscriber-limit: auto
 
 # While queues get messages, the replays of streams share this size a second for each processor.
 # 0 means no limit.

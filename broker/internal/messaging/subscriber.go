@@ -7,21 +7,19 @@ import (
 )
 
 // In some protocols a client subscribes to a topic, and the broker makes a queue in memory for it. If such a
-// subscriber stops reading, its queue would grow until an alarm blocks every publisher. So all such queues of one
-// connection share a limit on their size, the bound. Beyond the bound, the broker closes the connection and deletes
-// the queues. Dropping only some messages would be gentler, but the subscriber could not notice that.
+// subscriber stops reading, its queue would grow until an alarm blocks every publisher. So the group watches these
+// queues. If a subscriber must go, the broker closes its connection and deletes its queues. Package backlogs says when.
 
-// Subscriber describes a connection to the group that enforces the bound. ID is the connection's id. The group calls
-// Exceeded once if the queues exceed the bound. While the broker is low on memory, the group also calls it below the
-// bound, for a subscriber that has stopped taking its messages. IsHeldUp reports whether the broker itself delays the
-// deliveries. Such a delay doesn't count as a stop.
+// Subscriber describes a connection to the group that watches its queues. ID is the connection's id. The group calls
+// Exceeded once if the subscriber must go. IsHeldUp reports whether the broker itself delays the deliveries, so that
+// the subscriber doesn't count as stuck.
 type Subscriber struct {
 	ID       string
 	IsHeldUp func() bool
 	Exceeded func(queues []entry.QueueID, messages uint64, bytes int64)
 }
 
-// boundSubscription makes a new queue count toward the connection's bound. REQUIRES: the queue is exclusive to the
+// boundSubscription makes a new queue count toward the connection's backlog. REQUIRES: the queue is exclusive to the
 // connection.
 func (c *Connection) boundSubscription(q *topology.Queue) {
 	s := c.service

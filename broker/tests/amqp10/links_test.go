@@ -230,6 +230,18 @@ func TestASubscriberWithoutCreditIsToldAndDisconnected(t *testing.T) {
 	s.expectError(wire.Close, "resource-limit-exceeded")
 }
 
+func TestASubscriberKeepsAllMessagesOfABurst(t *testing.T) {
+	_, old, c := start(t)
+	r := c.receiver("/exchange/amq.topic/news", azure.ReceiverOptions{Credit: 1})
+	for range 60 {
+		old.PublishAll("amq.topic", "news", amqp091.Publishing{Body: make([]byte, 1<<20)})
+	}
+	for range 60 {
+		m := bt.ValueOf[*azure.Message](t)(r.Receive(c.context(), nil))
+		bt.Must(t, r.AcceptMessage(c.context(), m))
+	}
+}
+
 func TestOperatorsFindAConnectionByItsUserAndItsProtocol(t *testing.T) {
 	t.Parallel()
 	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Prometheus = "127.0.0.1:0" })

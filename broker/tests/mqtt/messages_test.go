@@ -333,8 +333,8 @@ func (b served) hubConnection() string {
 	return ""
 }
 
-func TestASlowClientHoldsUpNobody(t *testing.T) {
-	b := start(t)
+func TestAFixedSubscriberLimitDropsQoS0AndThenEndsTheSession(t *testing.T) {
+	b := start(t, func(c *broker.Config) { c.SubscriberLimit = 32 << 20 })
 	const messages = 50
 	fast, p := b.clean().Subscribe("t:1"), b.clean()
 	slow, stuck := b.clean().Subscribe("t:0"), b.connect("clean=1 receive-maximum=1").Subscribe("t:1")

@@ -29,6 +29,11 @@ func listen(c *broker.Config) { c.STOMP, c.WebSTOMP, c.Groups = "127.0.0.1:0", "
 func start(t *testing.T, change ...func(*broker.Config)) served {
 	t.Helper()
 	t.Parallel()
+	return startAnother(t, change...)
+}
+
+func startAnother(t *testing.T, change ...func(*broker.Config)) served {
+	t.Helper()
 	b, _ := bt.StartBroker(t, append(change, listen)...)
 	return served{b, t}
 }

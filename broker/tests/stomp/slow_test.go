@@ -107,3 +107,40 @@ func TestTheSubscriptionsOfAConnectionShareItsBound(t *testing.T) {
 	b.awaitQueues(1)
 	b.expectMetrics("slow_subscribers_total 1", "slow_subscriber_messages_total 12")
 }
+
+func TestASubscriberKeepsAllMessagesOfABurst(t *testing.T) {
+	b := start(t)
+	s := b.login()
+	s.Do("SUBSCRIBE id:s destination:/topic/news")
+	b.publishNews(600)
+	for range 600 {
+		s.Expect("MESSAGE")
+	}
+}
+
+// The watermark applies to the memory of the whole process, so this test is not parallel.
+func TestWhenMemoryRunsShortThoseFurthestBehindGoFirst(t *testing.T) {
+	var alarms bt.LogCounter
+	b := startAnother(t, func(c *broker.Config) { c.MemoryLimit, c.Logger = 160<<20, alarms.Of("alarm: publishers are blocked") })
+	for range 20 { // They share their bodies, so only the last one frees memory.
+		b.login().Do("SUBSCRIBE id:s destination:/topic/news ack:client prefetch-count:1")
+	}
+	behind, reader, old := b.login(), b.login(), b.amqp()
+	behind.Do("SUBSCRIBE id:s destination:/topic/other")
+	reader.Do("SUBSCRIBE id:s destination:/topic/news")
+	large := amqp091.Publishing{Body: make([]byte, 1<<20)}
+	for range 10 {
+		old.PublishAll("amq.topic", "other", large)
+	}
+	for range 250 {
+		old.PublishAll("amq.topic", "news", large)
+		reader.Expect("MESSAGE")
+	}
+	for range 10 {
+		behind.Expect("MESSAGE")
+	}
+	b.expectMetrics("slow_subscribers_total 20")
+	if alarms.Load() > 0 {
+		t.Error("an alarm has blocked the publishers, want the subscribers to go before that")
+	}
+}

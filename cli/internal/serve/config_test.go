@@ -62,6 +62,15 @@ func TestASubscriberLimitOfZeroMeansNoLimit(t *testing.T) {
 	}
 }
 
+func TestSubscribersHaveNoFixedLimitUnlessItIsGiven(t *testing.T) {
+	if c, err := configOf(t); err != nil || c.SubscriberLimit != 0 {
+		t.Errorf("got the limit %d and %v, want 0", c.SubscriberLimit, err)
+	}
+	if c, err := configOf(t, "--subscriber-limit", "32MiB"); err != nil || c.SubscriberLimit != 32<<20 {
+		t.Errorf("got the limit %d and %v, want 32 MiB", c.SubscriberLimit, err)
+	}
+}
+
 func TestAReplayRateOfZeroMeansNoLimit(t *testing.T) {
 	if c, err := configOf(t, "--replay-rate", "0"); err != nil || c.ReplayRate >= 0 {
 		t.Errorf("got the rate %d and %v, want a negative rate", c.ReplayRate, err)

@@ -79,7 +79,7 @@ func serveFlags() []cli.Flag {
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
 		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
-		text("subscriber-limit", "32MiB", "disconnect a subscriber of STOMP or AMQP 1.0 if more than `SIZE` waits in its temporary queues; 0 for no limit"),
+		text("subscriber-limit", "auto", "disconnect a subscriber of MQTT, STOMP or AMQP 1.0 if more than `SIZE` waits in memory for it; auto for the furthest behind when memory runs short; 0 for no limit"),
 		text("replay-rate", "32MiB", "while queues get messages, the replays of streams share `SIZE` a second for each processor; 0 for no limit"),
 		text("frame-max", "131072", "largest frame `SIZE` offered to clients, at least 4096"),
 		&cli.IntFlag{Name: "channel-max", EnvVars: envName("channel-max"), Value: 2047, Usage: "offer clients up to `N` channels per connection"},
@@ -302,7 +302,6 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	}{
 		{"max-message-size", &config.MaxMessageSize, 1, broker.MaxMessageSizeLimit},
 		{"disk-free-limit", &config.DiskFreeLimit, 0, 1 << 60},
-		{"subscriber-limit", &config.SubscriberLimit, 0, 1 << 40},
 		{"replay-rate", &config.ReplayRate, 0, 1 << 40},
 		{"frame-max", &frameMax, 4096, 1 << 30},
 	} {
@@ -324,7 +323,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	refuse(err)
 	config.FrameMax = int(frameMax)
 	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // The broker would replace 0 by its default.
-	config.SubscriberLimit = cmp.Or(config.SubscriberLimit, -1)
+	config.SubscriberLimit, err = parseSubscriberLimit(c.String("subscriber-limit"))
+	refuse(err)
 	config.ReplayRate = cmp.Or(config.ReplayRate, -1)
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)
@@ -474,4 +474,16 @@ func logHandler(c *cli.Context, w io.Writer, level slog.Leveler) slog.Handler {
 		return slog.NewJSONHandler(ui.Escaping(w), options)
 	}
 	return slog.NewTextHandler(w, options)
+}
+
+// parseSubscriberLimit returns the value for broker.Config.SubscriberLimit.
+func parseSubscriberLimit(text string) (int64, error) {
+	if text == "auto" {
+		return 0, nil
+	}
+	n, err := bytesize.Parse(text)
+	if err != nil || n < 0 || n > 1<<40 {
+		return 0, badFlag("subscriber-limit", "--subscriber-limit %s: give auto, or a size from 0 to 1TiB, such as 32MiB", text)
+	}
+	return cmp.Or(n, -1), nil
 }

@@ -5,7 +5,7 @@ type MQTTDrop uint8
 
 // The reasons. Each counts a message once for each client.
 const (
-	MQTTSlow        MQTTDrop = iota // a clean session's client does not keep up with messages of QoS 0
+	MQTTSlow        MQTTDrop = iota // a clean session's client does not keep up with its messages
 	MQTTExpired                     // the message's expiry interval has passed
 	MQTTTooLarge                    // the packet would exceed the client's limit
 	MQTTNoTopic                     // the routing key is no topic of MQTT

@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backlogs"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -55,6 +56,8 @@ type Config struct {
 	// DiskUses is like MemoryUses, for the messages on this broker's disk.
 	DiskUses func(context.Context) []DiskUse
 	Logger   *slog.Logger
+	// Backlogs frees the memory of slow subscribers before it raises the alarm. It may be nil.
+	Backlogs *backlogs.Guard
 }
 
 // Monitor measures memory and free disk space.
@@ -222,7 +225,11 @@ func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
-	used, memory := m.memoryCheck.check(m.memoryLimit.Load(), memoryInUse, m.collect)
+	limit := m.memoryLimit.Load()
+	if m.Backlogs != nil {
+		limit += m.Backlogs.Relieve(limit, memoryInUse, m.collect)
+	}
+	used, memory := m.memoryCheck.check(limit, memoryInUse, m.collect)
 	m.usedMemory.Store(used)
 	disk := m.disk.Load()
 	if free, err := m.Files.FreeSpace(m.Data); err == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
@@ -85,7 +86,7 @@ func (c *connection) serve(ctx context.Context, socket net.Conn, web *protocolco
 	}
 	c.leaveHub(ctx)
 	c.Finish(err)
-	c.sender.close()
+	c.sender.close(figures.MQTTEnded)
 	c.Leave() // This ends the use of the socket.
 	c.leaveSession(ctx)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
 // A filter may match all retained messages, and many clients may subscribe at once. So a long list of matches takes
@@ -16,12 +17,14 @@ const (
 	// longList is the number of retained messages up to which each gets its own entry among the waiting messages. A
 	// longer list gets one entry for all.
 	longList = 16
-	// A client is disconnected if more than maxWaiting bytes wait for it. A long list counts as at most maxCounted
-	// messages towards that limit, so that no single list exceeds it, however long the list is.
-	maxCounted = 256
+	// A client is disconnected if the entries of its waiting retained messages exceed maxRetainedWaiting bytes. A long
+	// list counts as at most maxCounted messages, so that no single list exceeds the limit, however long it is.
+	maxRetainedWaiting, maxCounted = 32 << 20, 256
 	// listStep is how many messages a sender takes from a long list at a time.
 	listStep = 64
 )
+
+var errManyRetained = mqtt.Errorf(mqtt.QuotaExceeded, "more than %d retained messages wait for the client", maxRetainedWaiting/outgoingSize)
 
 // retainedList is the part of a long list that the sender has not taken yet. The sender's mutex guards it.
 type retainedList struct {

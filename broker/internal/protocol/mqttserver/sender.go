@@ -11,9 +11,8 @@ import (
 )
 
 const (
-	// These constants bound the bytes of the messages that wait for a client of a clean session. Beyond the
-	// first, messages of QoS 0 are dropped. Beyond the second, the session ends.
-	maxWaitingQoS0, maxWaiting = 4 << 20, 32 << 20
+	// Messages of QoS 0 are dropped beyond Config.SubscriberLimit divided by qos0Share.
+	qos0Share = 8
 	// outgoingSize is the memory of a waiting message, without its texts.
 	outgoingSize = 256
 	// A client is stuck if more than stuckBytes wait for it, and it takes no message for stuckTime.
@@ -22,7 +21,7 @@ const (
 
 var (
 	errBacklog = mqtt.Errorf(mqtt.QuotaExceeded,
-		"more than %d MiB of messages wait for the client: a persistent session can hold more", maxWaiting>>20)
+		"more messages wait for the client than --subscriber-limit allows: a persistent session can hold more")
 	errStuck = mqtt.Errorf(mqtt.QuotaExceeded,
 		"the broker is low on memory, and the client has taken none of its waiting messages for %v", stuckTime)
 )
@@ -141,20 +140,23 @@ func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messagin
 	return matched
 }
 
-// offer adds a message from the hub to the waiting messages. The hub can't wait for one slow client. So if too much
-// waits already, offer drops the message, or ends the connection. It sends nothing yet: the hub starts the sending
-// later, by a call of sender.written.
+// offer adds a message from the hub to the waiting messages. The hub can't wait for one slow client. So beyond
+// Config.SubscriberLimit, offer drops the message, or ends the connection. It sends nothing yet: the hub starts the
+// sending later, by a call of sender.written.
 func (s *sender) offer(o outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	limit := s.conn.server.SubscriberLimit
 	switch {
 	case s.mu.closed:
 		s.conn.server.dropped[figures.MQTTEnded].Add(1)
+	case limit <= 0:
+		s.push(o)
 	// The retained messages of a new subscription don't count here. Many of them would otherwise exceed the limit,
 	// and the newer messages of their topics would be dropped.
-	case o.qos == 0 && s.mu.bytes-s.mu.retainedBytes > maxWaitingQoS0:
+	case o.qos == 0 && int64(s.mu.bytes-s.mu.retainedBytes) > limit/qos0Share:
 		s.conn.server.dropped[figures.MQTTSlow].Add(1)
-	case s.mu.bytes > maxWaiting:
+	case int64(s.mu.bytes) > limit:
 		s.mu.closed = true
 		s.conn.server.dropped[figures.MQTTEnded].Add(1)
 		s.conn.fail(errBacklog)
@@ -203,8 +205,8 @@ func (s *sender) pause() {
 func (s *sender) resume(first []outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(first) > 0 && s.mu.bytes > maxWaiting {
-		s.conn.fail(errBacklog)
+	if len(first) > 0 && s.mu.retainedBytes > maxRetainedWaiting {
+		s.conn.fail(errManyRetained)
 		return
 	}
 	s.mu.waiting = slices.Insert(s.mu.waiting, s.mu.admitted, first...)
@@ -238,13 +240,13 @@ func (s *sender) isStuck(now time.Time) bool {
 
 // close discards the waiting messages. It counts them as dropped, except the deliveries from queues, which are
 // requeued.
-func (s *sender) close() {
+func (s *sender) close(reason figures.MQTTDrop) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, o := range s.mu.waiting {
 		o.retained.abandon()
 		if o.message != nil && o.from.ch == nil {
-			s.conn.server.dropped[figures.MQTTEnded].Add(1)
+			s.conn.server.dropped[reason].Add(1)
 		}
 	}
 	s.mu.waiting = nil

@@ -41,6 +41,8 @@ type Config struct {
 	// Pause counts how often this process was frozen. A connection may lose its session unnoticed in such a time. It
 	// may be nil.
 	Pause *pause.Detector
+	// SubscriberLimit is a fixed limit on the bytes that wait for a clean session. There is none unless it is positive.
+	SubscriberLimit int64
 }
 
 // Server serves a broker's MQTT clients. Even a broker without an MQTT listener needs a Server, for its steward.

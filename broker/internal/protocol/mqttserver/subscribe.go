@@ -126,8 +126,8 @@ func (r *subscribeRequest) retainedMessages() (retained []outgoing, err error) {
 		before := len(retained)
 		retained = r.conn.appendRetained(retained, s)
 		size += sizeOf(retained[before:])
-		if size > maxWaiting {
-			return nil, errBacklog
+		if size > maxRetainedWaiting {
+			return nil, errManyRetained
 		}
 	}
 	return retained, nil

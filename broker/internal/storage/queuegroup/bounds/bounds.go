@@ -1,7 +1,8 @@
 // Package bounds finds subscribers whose in-memory queues take too much memory.
 //
-// A subscriber is a client with in-memory queues of its own. If it stops reading, those queues grow without end. So
-// they share a limit in bytes, their Bound, and a Watcher reports the subscriber that exceeds it.
+// A subscriber is a client with in-memory queues of its own. If it stops reading, those queues grow without end. So a
+// Watcher surveys them for package backlogs, and reports the subscribers that must go. An operator may also give each
+// subscriber a fixed limit in bytes, its Bound.
 package bounds
 
 import (
@@ -15,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Many subscribers that each keep to their bound can still fill the memory. So while the broker is low on memory, a
-// stuck subscriber is reported too, even below its bound. To find one, the watcher checks each large queue once per
+// While any broker is low on memory, a stuck subscriber is reported, however small a part of that memory it
+// takes. To find one, the watcher checks each large queue once per
 // lookTime. Such a check is called a look. A queue is large if it takes more than stuckBytes, or more than its bound.
 // The subscriber is stuck if a large queue has settled no message during StuckLooks looks in a row.
 const (
@@ -44,6 +45,7 @@ type Watcher struct {
 
 	queues      map[entry.QueueID]*boundQueue
 	subscribers map[string]*subscriber
+	leaving     map[entry.QueueID]int64 // the memory that is freed with the deletion of a queue: see Watcher.end
 }
 
 // NewWatcher returns a watcher without queues.
@@ -105,11 +107,12 @@ func (w *Watcher) unwatch(q entry.QueueID) {
 
 // Applied checks the queues that an applied entry has changed.
 func (w *Watcher) Applied(fx *queue.Effects) {
-	if len(w.queues) == 0 {
+	if len(w.queues) == 0 && len(w.leaving) == 0 {
 		return
 	}
 	for _, q := range fx.Deleted {
 		w.unwatch(q)
+		delete(w.leaving, q)
 	}
 	for _, c := range fx.Settled {
 		if b := w.queues[c.Queue]; b != nil {
