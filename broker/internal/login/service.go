@@ -87,6 +87,10 @@ func (s service) ask(ctx context.Context, at string, form url.Values) ([]string,
 		r.URL.RawQuery = strings.TrimPrefix(r.URL.RawQuery+"&"+form.Encode(), "&")
 	}
 	text, err := fetch(s.client, r, maxServiceAnswer)
+	if status, is := errors.AsType[badStatus](err); is && s.Post && status <= http.StatusNotImplemented {
+		// Frameworks refuse a POST with many statuses besides 405. Higher ones come from a proxy whose service is down.
+		err = fmt.Errorf("%w; if the service takes no POST, set auth_http.http_method = get, which puts passwords into URLs", err)
+	}
 	if err != nil {
 		return nil, unavailable{fmt.Errorf("%s: %w", where, err)}
 	}
@@ -111,6 +115,11 @@ func repeats(answer, password string) bool {
 	return strings.Contains(strings.ToLower(answer), longest[:min(len(longest), 8)])
 }
 
+// badStatus is the error for a response that is not successful.
+type badStatus int
+
+func (s badStatus) Error() string { return fmt.Sprintf("the answer has the status %d", int(s)) }
+
 // fetch returns the body of a successful response. Its errors omit the URL, which may hold a password.
 func fetch(client *http.Client, r *http.Request, limit int64) ([]byte, error) {
 	response, err := client.Do(r)
@@ -119,7 +128,7 @@ func fetch(client *http.Client, r *http.Request, limit int64) ([]byte, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
-		return nil, fmt.Errorf("the answer has the status %d", response.StatusCode)
+		return nil, badStatus(response.StatusCode)
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, limit+1))
 	if int64(len(text)) > limit {

@@ -49,7 +49,8 @@ func TestTermsBecomeTheSettingsOfRabbitMQConf(t *testing.T) {
 func TestANestedEncryptedPasswordIsReported(t *testing.T) {
 	const (
 		secret = `{encrypted, <<"x">>}`
-		ldap   = `{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}, {rabbitmq_auth_backend_ldap, [{servers, ["h"]}, `
+		ldap   = `{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}, {rabbitmq_auth_backend_ldap, [{servers, ["h"]}, ` +
+			`{vhost_access_query, {constant, true}}, `
 	)
 	for _, c := range []struct {
 		terms, key string

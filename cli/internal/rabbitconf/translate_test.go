@@ -115,7 +115,8 @@ func TestOmittedSettingsThatWeakenSecurityAreMarked(t *testing.T) {
 		{"default_password = secret", "default_password"},
 		{"default_pass = encrypted:abc", "default_pass"},
 		{"auth_mechanisms.1 = GSSAPI", "auth_mechanisms.1"},
-		{"auth_backends.1 = ldap\nauth_ldap.servers.1 = h\nauth_ldap.log = true\nauth_ldap.use_sll = true", "auth_ldap.use_sll"},
+		{"auth_backends.1 = ldap\nauth_ldap.servers.1 = h", "auth_ldap.queries.vhost_access"},
+		{"auth_backends.1.authn = ldap\nauth_backends.1.authz = internal\nauth_ldap.servers.1 = h\nauth_ldap.log = true\nauth_ldap.use_sll = true", "auth_ldap.use_sll"},
 		{"prometheus.authentication.enabled = true", "prometheus.authentication.enabled"},
 		{"include none.conf", "include"},
 	} {

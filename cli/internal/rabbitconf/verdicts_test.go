@@ -22,7 +22,7 @@ var inUse = []struct{ prefix, settings string }{
 	{"auth_backends.", "auth_backends.1.authn = http"},
 	{"auth_cache.", "auth_backends.1 = cache\nauth_cache.cached_backend = http"},
 	{"auth_http.", "auth_backends.1 = http"},
-	{"auth_ldap.", "auth_backends.1 = ldap\nauth_ldap.servers.1 = h\nauth_ldap.dn_lookup_base = b\n" +
+	{"auth_ldap.", "auth_backends.1.authn = ldap\nauth_backends.1.authz = internal\nauth_ldap.servers.1 = h\nauth_ldap.dn_lookup_base = b\n" +
 		"auth_ldap.other_bind.user_dn = u\nauth_ldap.other_bind.password = p\n" +
 		"auth_ldap.dn_lookup_bind.user_dn = u\nauth_ldap.dn_lookup_bind.password = p"},
 	{"auth_oauth2.oauth_providers.", tokens + "auth_oauth2.default_oauth_provider = 1\nauth_oauth2.oauth_providers.1.issuer = https://p"},

@@ -16,7 +16,7 @@ func TestTranslatedLoginsKeepTheirValues(t *testing.T) {
 	t.Parallel()
 	want := map[string]string{
 		"auth_backends.1": "ldap", "auth_ldap.servers.1": "h", "auth_ldap.other_bind.user_dn": "cn=a, dc=x", "auth_ldap.other_bind.password": `"0x1: #"`,
-		"auth_ldap.queries.tags": "[{management,\n {'not', {constant, false}}}]",
+		"auth_ldap.queries.tags": "[{management,\n {'not', {constant, false}}}]", "auth_ldap.queries.vhost_access": "{constant, true}",
 	}
 	text := ""
 	for key, value := range want {

@@ -72,6 +72,15 @@ func (r *reader) directory() *Directory {
 	return d
 }
 
+// requireAccessQuery refuses a directory that gives the rights, but was never told which. A missing query allows all.
+func (r *reader) requireAccessQuery() {
+	const vhost, resource = "auth_ldap.queries.vhost_access", "auth_ldap.queries.resource_access"
+	if !r.Has(vhost) && !r.Has(resource) {
+		r.Refuse(vhost, "without this query, every user of the directory may do everything in every vhost: "+
+			"write one, or allow that with "+vhost+" = {constant, true}")
+	}
+}
+
 func (r *reader) account(key string) *Account {
 	a := Account{r.Text(key + ".user_dn"), r.Text(key + ".password")}
 	if kind := r.oneOf(key, "as_user", "anon"); a == (Account{}) && kind == "as_user" {
@@ -97,7 +106,7 @@ func (r *reader) service() *Service {
 		return cmp.Or(r.url(checkURL, p+name+"_path"), "http://localhost:8000/auth/"+name)
 	}
 	return &Service{
-		Post: r.oneOf(p+"http_method", "get", "post") == "post", TLS: r.tls(p + "ssl_options"),
+		Post: r.oneOf(p+"http_method", "post", "get") == "post", TLS: r.tls(p + "ssl_options"),
 		User: path("user"), Vhost: path("vhost"), Resource: path("resource"), Topic: path("topic"),
 		Timeout: r.timeout(p+"request_timeout", 5*time.Second),
 	}

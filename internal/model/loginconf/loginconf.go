@@ -28,6 +28,9 @@ const (
 	Anonymous = "ANONYMOUS" // only for AMQP 1.0
 )
 
+// UncheckedOwnersKey is the key of Config.UncheckedOwners. RabbitMQ has no such key.
+const UncheckedOwnersKey = "auth_links.unchecked_owners"
+
 // Config holds the parsed settings. The settings of a backend are nil unless the chain names it.
 type Config struct {
 	Chain      []Step   // never empty
@@ -38,6 +41,8 @@ type Config struct {
 	CertificateIndex int
 	CacheTime        time.Duration // how long a remote backend's consent is remembered
 	TokensOnly       bool          // the HTTP API refuses passwords
+	// UncheckedOwners lets a link run for good with the rights of a user whose departure the broker can't notice.
+	UncheckedOwners bool
 
 	Directory *Directory
 	Service   *Service
@@ -56,7 +61,7 @@ type Step struct {
 func (s Step) String() string { return strings.Join(slices.Compact([]string{s.Authn, s.Authz}), "+") }
 
 var (
-	keys = base.LazyRegexp(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
+	keys = base.LazyRegexp(`^(auth_(backends|mechanisms|cache|ldap|http|oauth2|links)\.|ssl_cert_login_|management\.(oauth_|disable_basic_auth$))`)
 	// unneeded matches the settings that only tune RabbitMQ, or that have no meaning for a TLS client.
 	unneeded = base.LazyRegexp(`^(auth_cache\.(cache_module|cache_refusals)|auth_http\.(connection_timeout|authorization_failure_disclosure)|` +
 		`auth_ldap\.((connection_)?pool_size|idle_timeout|log)|management\.oauth_response_type)|` +
@@ -73,6 +78,7 @@ func Parse(settings map[string]string) (Config, []setting.Note) {
 		Chain: r.chain(), Mechanisms: r.mechanisms(), CacheTime: r.milliseconds("auth_cache.cache_ttl", 15*time.Second),
 		CertificateName:  r.oneOf("ssl_cert_login_from", "distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name"),
 		CertificateIndex: r.number("ssl_cert_login_san_index", 0, 1<<16),
+		UncheckedOwners:  r.yes(UncheckedOwnersKey, false),
 		TokensOnly:       r.yes("management.disable_basic_auth", false),
 	}
 	kind := r.oneOf("ssl_cert_login_san_type", "dns", "ip", "email", "uri", "other_name")
@@ -81,6 +87,9 @@ func Parse(settings map[string]string) (Config, []setting.Note) {
 	}
 	if c.uses(LDAP) {
 		c.Directory = r.directory()
+	}
+	if slices.ContainsFunc(c.Chain, func(s Step) bool { return s.Authz == LDAP }) {
+		r.requireAccessQuery()
 	}
 	if c.uses(HTTP) {
 		c.Service = r.service()

@@ -20,7 +20,7 @@ func parse(text string) (Config, []setting.Note) {
 }
 
 const (
-	withLDAP  = "auth_backends.1=ldap; auth_ldap.servers.1=h; "
+	withLDAP  = "auth_backends.1=ldap; auth_ldap.servers.1=h; auth_ldap.queries.resource_access={constant, true}; "
 	withOAuth = "auth_backends.1=oauth2; auth_oauth2.resource_server_id=r; auth_oauth2.issuer=https://h; "
 )
 
@@ -42,7 +42,7 @@ func TestTheChainFollowsTheNumbers(t *testing.T) {
 func TestASettingThatCannotBeAppliedIsNamed(t *testing.T) {
 	for text, want := range map[string]string{
 		"auth_backends.1=kerberos":                                          "auth_backends.1",
-		"auth_backends.1=ldap":                                              "auth_ldap.servers.1",
+		"auth_backends.1.authn=ldap; auth_backends.1.authz=internal":        "auth_ldap.servers.1",
 		"auth_backends.1=cache; auth_cache.cached_backend=cache":            "auth_cache.cached_backend",
 		"auth_mechanisms.1=GSSAPI":                                          "auth_mechanisms.1",
 		"management.disable_basic_auth=true":                                "management.disable_basic_auth",

@@ -14,6 +14,7 @@ func TestLoginsWorkAtOnceAfterLDAPHasRestarted(t *testing.T) {
 	systemtest.Suite(t)
 	server := startSlapd(t)
 	b := start(t, mirrorMQ(t), server.settings()+"auth_backends.1 = ldap\nauth_backends.2 = internal\nauth_cache.cache_ttl = 0\n"+
+		"auth_ldap.queries.vhost_access = {constant, true}\n"+
 		"auth_ldap.user_dn_pattern = cn=${username},dc=x\nauth_ldap.queries.tags = [{management, {in_group, \"cn=staff,dc=x\"}},"+
 		"{administrator, {'not', {in_group, \"cn=misspelt,dc=x\"}}}, {monitoring, {'not', {exists, \"cn=misspelt,dc=x\"}}}]\n")
 	expect := func(user, password, want string) {
