@@ -170,17 +170,42 @@ func (c *Checker) Owner(owner string) (*Identity, error) {
 	return Internal(c.Topology, owner), nil
 }
 
-// CheckExists returns an error if LDAP says that the user's entry is gone. Groups often keep a deleted
-// member, so the user's rights don't show that. CheckExists returns nil if LDAP is down or can't tell.
-// The HTTP service is not asked, because many services deny every login without a password.
+// CheckExists returns an error if the topology or LDAP says that the user is gone. Groups often keep a deleted
+// member, so the user's rights don't show that. CheckExists returns nil if no backend can tell, or LDAP is down.
 func (id *Identity) CheckExists(ctx context.Context) error {
-	if (id.Step.Authn != loginconf.LDAP && id.Step.Authz != loginconf.LDAP) || !canFindUsers(id.checker.config().Directory) {
-		return nil
-	}
-	if _, err := id.checker.backend(loginconf.LDAP).login(ctx, Credentials{User: id.Name, vouched: true}); errors.Is(err, errNoEntry) {
-		return fmt.Errorf("user '%s': %w", id.Name, err)
+	for _, name := range id.registers() {
+		_, err := id.checker.backend(name).login(ctx, Credentials{User: id.Name, vouched: true})
+		if errors.Is(err, errNoUser) {
+			return fmt.Errorf("user '%s' was deleted", id.Name)
+		}
+		if errors.Is(err, errNoEntry) {
+			return fmt.Errorf("user '%s': %w", id.Name, err)
+		}
 	}
 	return nil
+}
+
+// registers returns those of the user's backends that can tell whether a user exists. The issuer of a token can't be
+// asked. Neither can the HTTP service, because many services deny every login without a password.
+func (id *Identity) registers() (backends []string) {
+	if id.Step.Authn == loginconf.Internal {
+		backends = append(backends, loginconf.Internal)
+	}
+	if (id.Step.Authn == loginconf.LDAP || id.Step.Authz == loginconf.LDAP) && canFindUsers(id.checker.config().Directory) {
+		backends = append(backends, loginconf.LDAP)
+	}
+	return backends
+}
+
+// CheckLasting returns an error unless a link may keep the user's rights for good. It may if CheckExists would notice
+// that the user has left. REQUIRES: the user has own rights.
+func (id *Identity) CheckLasting() error {
+	if len(id.registers()) > 0 || id.checker.config().UncheckedOwners {
+		return nil
+	}
+	return fmt.Errorf("the broker can't find out whether user '%s' (%s) still exists, so no link may keep that user's rights: "+
+		"let an administrator store the link, give both URIs of a shovel a host and a login, or set %s = true",
+		id.Name, id.Step.Authz, loginconf.UncheckedOwnersKey)
 }
 
 // Decode returns an identity that a broker of this cluster has encoded. It fails if the identity has

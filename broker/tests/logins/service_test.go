@@ -15,7 +15,7 @@ import (
 func TestAServiceIsAskedOnceForEachRight(t *testing.T) {
 	t.Parallel()
 	service := tl.NewService(t, tl.Shop)
-	b, _ := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "3600000", "auth_http.http_method", "post")))
+	b, _ := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "3600000")))
 	for range 3 {
 		c := connect(t, b, "shop", "secret")
 		bt.Must(t, declare(t, c, "shop-1"))
@@ -128,7 +128,7 @@ func TestALinkStopsWhenTheServiceRevokesItsOwnersRight(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			service := tl.NewService(t, refusing("", ""))
-			b, address := bt.StartBroker(t, with(tl.With(service.Settings(), "auth_cache.cache_ttl", "100")))
+			b, address := bt.StartBroker(t, withUncheckedOwners(tl.With(service.Settings(), "auth_cache.cache_ttl", "100")))
 			bt.AwaitFormed(t, b)
 			guest := connect(t, b, "guest", "guest")
 			// The destination logs in as guest, so only the source can notice the revocation.

@@ -75,7 +75,7 @@ func TestANewTokenReplacesTheRightsAndTheExpiry(t *testing.T) {
 func TestATokenNeverBorrowsTheRightsOfAnInternalNamesake(t *testing.T) {
 	t.Parallel()
 	issuer := tl.NewIssuer(t, "k")
-	c := bt.StartFormedCluster(t, 3, with(issuer.Settings()))
+	c := bt.StartFormedCluster(t, 3, withUncheckedOwners(issuer.Settings()))
 	b1 := c.Brokers["b1"]
 	bt.AddUser(t, b1, ".*", ".*", ".*", "administrator")
 	bt.NewClient(t, b1).Declare("secret", nil)
@@ -113,7 +113,7 @@ func TestATokenNeverBorrowsTheRightsOfAnInternalNamesake(t *testing.T) {
 func TestLinksAndMovesOutlastTheirOwnersLoginAndARestart(t *testing.T) {
 	t.Parallel()
 	issuer := tl.NewIssuer(t, "k")
-	c := bt.StartFormedCluster(t, 3, with(issuer.Settings()))
+	c := bt.StartFormedCluster(t, 3, withUncheckedOwners(issuer.Settings()))
 	for _, name := range []string{"a", "b", "c"} {
 		bt.NewClient(t, c.Brokers["b1"]).Declare(name, nil)
 	}

@@ -70,7 +70,7 @@ func (u topicUser) shovel(keys string, args ...any) (err error) {
 func TestTopicPermissionsCoverEveryWayToAKey(t *testing.T) {
 	t.Parallel()
 	issuer := tl.NewIssuer(t, "k")
-	b, _ := bt.StartBroker(t, with(issuer.Settings()))
+	b, _ := bt.StartBroker(t, withUncheckedOwners(issuer.Settings()))
 	bt.AwaitFormed(t, b)
 	guest := bt.NewClient(t, b)
 	guest.Declare("q", nil)

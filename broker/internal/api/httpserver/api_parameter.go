@@ -163,7 +163,7 @@ func linkProblem(p parameters.Parameter, v *viewer) string {
 	if p.Component == parameters.MigrationComponent {
 		return "a migration may not be set using this method"
 	}
-	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating))); problem != "" {
+	if problem := cmp.Or(links.CheckNotHidden(p), links.Check(p, v.has(administrating)), links.CheckOwner(p, v.id)); problem != "" {
 		return invalid(problem)
 	}
 	return ""

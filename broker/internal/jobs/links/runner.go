@@ -14,6 +14,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 const (
@@ -154,10 +155,9 @@ func (r *runner) try(ctx context.Context, a *link.Attempt) (err error) {
 			}
 		}
 	}()
-	if r.ID.Kind != linkstate.MoveLink { // A move checks before each batch, so that it can store its end.
-		if err := a.CheckOwner(ctx); err != nil {
-			return err
-		}
+	// A move checks its owner before each batch, so that it can store its end.
+	if users.IsOutsideOwner(r.Owner) && r.ID.Kind != linkstate.MoveLink {
+		return r.runWhileOwned(ctx, a)
 	}
 	return r.Run(ctx, a)
 }
