@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -43,13 +44,16 @@ func (s *Source) Listener(policy Policy) (*tls.Config, error) {
 	var from *pair
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if p := s.current.Load(); p != from {
 				from, made = p, policy.configFor(p, lists)
 			}
-			return made, nil
+			if policy.Revocation.Check == CheckNone {
+				return made, nil
+			}
+			return policy.watching(hello.Conn, from, lists), nil
 		},
 	}, nil
 }
@@ -69,7 +73,10 @@ func (p Policy) configFor(files *pair, lists *revocations) *tls.Config {
 		MinVersion:   max(p.Version, tls.VersionTLS12), MaxVersion: p.Version,
 		CipherSuites: p.Ciphers, CurvePreferences: p.Curves, SessionTicketsDisabled: p.NoResumption,
 		// Unlike VerifyPeerCertificate, this also runs when a client resumes a session.
-		VerifyConnection: func(c tls.ConnectionState) error { return p.verify(c, files, lists) },
+		VerifyConnection: func(c tls.ConnectionState) error {
+			_, err := p.verify(c, files, lists)
+			return err
+		},
 	}
 	if files.authorities != nil {
 		config.ClientAuth, config.ClientCAs = p.Clients, files.authorities
@@ -77,13 +84,27 @@ func (p Policy) configFor(files *pair, lists *revocations) *tls.Config {
 	return config
 }
 
-// verify checks the parts of the policy that crypto/tls has no field for.
-func (p Policy) verify(c tls.ConnectionState, files *pair, lists *revocations) (err error) {
+// watching returns the configuration for one handshake, after which a revocation closes the socket.
+func (p Policy) watching(conn net.Conn, files *pair, lists *revocations) *tls.Config {
+	config := p.configFor(files, lists)
+	config.VerifyConnection = func(c tls.ConnectionState) error {
+		chain, err := p.verify(c, files, lists)
+		if chain != nil {
+			lists.watch(conn, chain)
+		}
+		return err
+	}
+	return config
+}
+
+// verify checks the parts of the policy that crypto/tls has no field for. It returns the chain that has passed, if it
+// has checked any.
+func (p Policy) verify(c tls.ConnectionState, files *pair, lists *revocations) (_ []*x509.Certificate, err error) {
 	if p.Ciphers != nil && !slices.Contains(p.Ciphers, c.CipherSuite) {
-		return fmt.Errorf("the handshake chose %s: add it to the ciphers", tls.CipherSuiteName(c.CipherSuite))
+		return nil, fmt.Errorf("the handshake chose %s: add it to the ciphers", tls.CipherSuiteName(c.CipherSuite))
 	}
 	if p.MaxChain == 0 && p.Revocation.Check == CheckNone {
-		return nil
+		return nil, nil
 	}
 	for _, verified := range c.VerifiedChains {
 		// Go ends a chain at any certificate of the CA file, but the intermediates there count too.
@@ -93,8 +114,8 @@ func (p Policy) verify(c tls.ConnectionState, files *pair, lists *revocations) (
 			continue
 		}
 		if err = lists.checkChain(chain); err == nil {
-			return nil
+			return chain, nil
 		}
 	}
-	return err
+	return nil, err
 }

@@ -52,7 +52,8 @@ type revocations struct {
 	logger *slog.Logger
 	mu     struct {
 		sync.Mutex
-		locations map[string]*location // by path or URL
+		locations map[string]*location            // by path or URL
+		sockets   map[*socket][]*x509.Certificate // see revocation_sockets.go
 	}
 }
 
@@ -87,6 +88,7 @@ func openRevocations(config Revocation, logger *slog.Logger) (*revocations, erro
 		return r, nil
 	}
 	r.mu.locations = map[string]*location{}
+	r.mu.sockets = map[*socket][]*x509.Certificate{}
 	for _, dir := range r.Directories {
 		if _, err := os.ReadDir(dir); err != nil {
 			return nil, fmt.Errorf("revocation lists: %w; create the directory, or correct crl_sources", err)
@@ -102,12 +104,10 @@ func openRevocations(config Revocation, logger *slog.Logger) (*revocations, erro
 // checkChain checks the certificates of a chain. It reads the directories, and may wait for downloads.
 // REQUIRES: the chain is verified, so that only a trusted authority can name a URL.
 func (r *revocations) checkChain(chain []*x509.Certificate) error {
-	switch r.Check {
-	case CheckNone:
+	if r.Check == CheckNone {
 		return nil
-	case CheckPeer:
-		chain = chain[:min(len(chain), 2)]
 	}
+	chain = r.checked(chain)
 	stored := r.stored()
 	for i, issuer := range slices.Backward(chain[1:]) { // From the root on: a revoked authority is not trusted.
 		if err := r.check(chain[i], issuer, stored); err != nil {
@@ -117,12 +117,23 @@ func (r *revocations) checkChain(chain []*x509.Certificate) error {
 	return nil
 }
 
+// checked returns the part of a chain that is looked up, and the issuer of that part's last certificate.
+func (r *revocations) checked(chain []*x509.Certificate) []*x509.Certificate {
+	if r.Check == CheckPeer {
+		return chain[:min(len(chain), 2)]
+	}
+	return chain
+}
+
+func isRevoked(c, issuer *x509.Certificate, lists []*revocationList) bool {
+	serial := c.SerialNumber.String()
+	return slices.ContainsFunc(lists, func(list *revocationList) bool { return list.serials[serial] && list.isFrom(issuer) })
+}
+
 func (r *revocations) check(c, issuer *x509.Certificate, stored []*revocationList) error {
 	lists := slices.Concat(stored, r.published(c, issuer, isCovered(c, issuer, stored)))
-	for _, list := range lists {
-		if list.isFrom(issuer) && list.serials[c.SerialNumber.String()] {
-			return fmt.Errorf("the certificate of %s is revoked", c.Subject)
-		}
+	if isRevoked(c, issuer, lists) {
+		return fmt.Errorf("the certificate of %s is revoked", c.Subject)
 	}
 	if r.Check != CheckBestEffort && !isCovered(c, issuer, lists) {
 		return fmt.Errorf("the certificate of %s needs a current revocation list from %s, and crl_sources has none", c.Subject, issuer.Subject)

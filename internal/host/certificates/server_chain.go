@@ -23,5 +23,6 @@ func (p Policy) CheckServer(verified [][]*x509.Certificate, caFile string) error
 	if err != nil {
 		return err
 	}
-	return p.verify(tls.ConnectionState{VerifiedChains: verified}, &trusted, lists)
+	_, err = p.verify(tls.ConnectionState{VerifiedChains: verified}, &trusted, lists)
+	return err
 }

@@ -2,13 +2,14 @@
 // when they change, and warns before they expire. It provides the TLS configurations for client
 // listeners and for the links between brokers.
 //
-// A changed file applies from the next handshake; open connections are not affected. If new files
+// A changed file applies from the next handshake; only a revocation closes open connections. If new files
 // are invalid, the error is logged and the old certificates stay in use.
 package certificates
 
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -64,7 +65,7 @@ type Source struct {
 		refused contents // the latest invalid contents
 		told    bool     // the error about those invalid contents has been logged
 		warned  time.Time
-		lists   []*revocations // of the listeners that download revocation lists
+		lists   []*revocations // of the listeners that check revocation lists
 	}
 }
 
@@ -88,7 +89,8 @@ func Open(c Config) (*Source, error) {
 // Lives returns the validity periods of the current certificate and authority.
 func (s *Source) Lives() []Validity { return s.current.Load().validities(s.config.Files) }
 
-// Follow polls for changed files, and refreshes the listeners' downloaded revocation lists, until ctx ends.
+// Follow polls for changed files, refreshes the listeners' revocation lists, and closes the sockets of revoked
+// certificates, until ctx ends.
 func (s *Source) Follow(ctx context.Context) {
 	var downloads sync.WaitGroup
 	defer downloads.Wait()
@@ -99,28 +101,29 @@ func (s *Source) Follow(ctx context.Context) {
 		case <-look.C:
 			s.poll()
 			s.warn(time.Now())
-			s.refreshLists(ctx, &downloads)
+			for _, lists := range s.followedLists() {
+				lists.closeRevoked()
+				lists.refresh(ctx, &downloads)
+			}
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// followLists makes Follow refresh a listener's lists, if the listener downloads any.
+// followLists makes Follow refresh a listener's lists, if the listener has any.
 func (s *Source) followLists(lists *revocations) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if lists.Check != CheckNone && lists.Download > 0 {
+	if lists.Check != CheckNone {
 		s.mu.lists = append(s.mu.lists, lists)
 	}
 }
 
-func (s *Source) refreshLists(ctx context.Context, downloads *sync.WaitGroup) {
+func (s *Source) followedLists() []*revocations {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, lists := range s.mu.lists {
-		lists.refresh(ctx, downloads)
-	}
+	return slices.Clone(s.mu.lists)
 }
 
 // Reload loads changed files now. After an error the old certificates stay in use.

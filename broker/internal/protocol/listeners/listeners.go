@@ -151,7 +151,7 @@ func (s *Set) bind(position int, e endpoint, at string) error {
 		l = &proxyListener{l, s.proxies}
 	}
 	if row.TLS {
-		l = tls.NewListener(slots.Listener{Listener: l}, s.certificates.Load().configs[e])
+		l = tls.NewListener(slots.Listener{Listener: certificates.Revocable{Listener: l}}, s.certificates.Load().configs[e])
 	}
 	s.bound.Put(position, listener{l, e, socket})
 	return nil
