@@ -177,7 +177,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		Name: b.config.Name, Replicas: b.layout.PresentReplicas(), AckQuorum: b.config.AckQuorum,
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, ConnectionPlaces: limits.Places,
-		DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate,
+		DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate, EventVhost: b.config.EventVhost,
 		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.config.largestProperties()),
 		Cluster: messagingCluster{b.cluster.Peers, b.cluster.Statuses, b.cluster.Elections}, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {

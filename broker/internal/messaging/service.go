@@ -28,6 +28,7 @@ type Config struct {
 	Replicas         int             // replicas per queue, including this broker's; see SetReplicas
 	AckQuorum        string          // default ack quorum of queues; "" for the majority
 	DefaultQueueType string          // for vhosts that set none; "" for classic
+	EventVhost       string          // in which users need no tag to bind to the event exchange; "" for none
 	MaxMessageSize   int64           // maximum size of a body, in bytes
 	Stamps           *stamps.Stamper // nil if publishes get no stamps
 	ConsumerTimeout  time.Duration   // for consumers and queues that set none; 0 for no limit
@@ -134,6 +135,7 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s.declaring = declare.Broker{
 		Metadata: metadata, Quorums: &s.quorums, DefaultQueueType: config.DefaultQueueType, Replay: config.Replay, AwaitAlarm: config.AwaitAlarm,
+		EventVhost:  config.EventVhost,
 		IsConnected: func(id string) bool { return s.connections.owner(id) != nil },
 	}
 	s.publishing = publishBroker{

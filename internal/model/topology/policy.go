@@ -56,7 +56,8 @@ func (h *vhost) updateExchangePolicies(x *exchange) {
 	x.policies = h.policies.Of("", x.Name)
 	x.alternate = x.Alternate // The declared argument, if there is one, wins over a policy.
 	h.federated.noteExchange(x, x.policies)
-	if x.policies != nil && x.alternate == "" {
+	// Events tell of all vhosts, so they go only where a binding sends them.
+	if x.policies != nil && x.alternate == "" && x.Name != EventExchange {
 		x.alternate, _ = x.policies.Definition["alternate-exchange"].(string)
 	}
 }

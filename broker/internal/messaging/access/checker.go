@@ -265,13 +265,16 @@ func (a *Checker) NeedsForDeadLetters(q *topology.Queue) func(*topology.State) *
 }
 
 // IsImpersonator reports whether the user may set user_id to another user's name.
-func (a *Checker) IsImpersonator() (yes bool) {
+func (a *Checker) IsImpersonator() bool { return a.HasTag("impersonator") }
+
+// HasTag reports whether the user has a tag now. REQUIRES: the topology's lock is not held.
+func (a *Checker) HasTag(tag string) (yes bool) {
 	if a.identity != nil {
-		return slices.Contains(a.identity.Tags(), "impersonator")
+		return slices.Contains(a.identity.Tags(), tag)
 	}
 	a.Topology.View(func(s *topology.State) {
 		if u := s.Users().Actor(a.User); u != nil {
-			yes = slices.Contains(u.Tags, "impersonator")
+			yes = slices.Contains(u.Tags, tag)
 		}
 	})
 	return yes

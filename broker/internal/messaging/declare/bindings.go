@@ -112,6 +112,7 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 		access.Always(badDestination),
 		access.Always(topology.CheckNotDefaultExchange(b.Source)),
 		c.Access.Needs(users.Read, topology.ExchangeKind, b.Source),
+		access.Always(d.checkEventReader(add, b)),
 		func(s *topology.State) *amqp.Error {
 			return c.Access.CheckTopics(s, users.Read, s.Exchange(b.Vhost, b.Source), b.RoutingKey)
 		},
@@ -145,6 +146,17 @@ func (d *Declarer) checkBinding(add bool, b *topology.Binding) (isNew, replays b
 			return nil
 		})
 	return isNew, replays, err
+}
+
+// checkEventReader keeps the events for administrators, because they tell of all vhosts and users. In a vhost that the
+// operator has named for the events, its permissions say who may read them.
+func (d *Declarer) checkEventReader(add bool, b *topology.Binding) *amqp.Error {
+	c := d.Client
+	if !add || b.Source != topology.EventExchange || b.Vhost == c.Broker.EventVhost || c.Access.HasTag(users.Administrator) {
+		return nil
+	}
+	return amqp.AccessRefused("exchange '%s' tells of all vhosts, so a binding needs the tag administrator, "+
+		"unless --event-vhost names the exchange's vhost", b.Source)
 }
 
 // addUnlessAlarm is like Metadata.Add, for a binding that needs a replay. An alarm would block the replay, so the

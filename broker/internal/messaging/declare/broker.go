@@ -49,6 +49,7 @@ type Broker struct {
 	Metadata         Metadata
 	Quorums          *atomic.Pointer[queueargs.AckQuorums]
 	DefaultQueueType string // for vhosts that set none; "" for classic
+	EventVhost       string // in which users need no tag to bind to the event exchange; "" for none
 
 	// IsConnected reports whether the connection with this id is at this broker, and still owns its exclusive queues.
 	IsConnected func(id string) bool
