@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/url"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -38,8 +37,8 @@ type Credentials struct {
 	Remote         net.Addr
 	Client         string // the id of an MQTT client
 	Vhost          string // only for MQTT, STOMP and the HTTP API, which name it before the login
-	Origin         string // of the web page that has opened the connection; "" for none
-	Unlisted       bool   // only the "*" of CORS allows that page
+	Page           Page   // that has opened the connection
+	IsImplicit     bool   // the broker's settings or a browser may have supplied Password, so the page need not know it
 
 	// These fields only describe the login in its event.
 	Protocol, Mechanism string
@@ -296,21 +295,6 @@ func plainName(id *Identity) string {
 		return strings.ToLower(strings.TrimSpace(id.Name))
 	}
 	return id.Name
-}
-
-// admitPage keeps the pages of other sites from using a browser on this machine to log in as guest.
-// AdmitRemoteGuest lifts this rule only for WebSockets. The container image calls it by default, so a "*" for CORS
-// would otherwise let every site administer the broker.
-func (c *Checker) admitPage(id *Identity, given *Credentials) error {
-	origin := given.Origin
-	page, err := url.Parse(origin)
-	if origin == "" || (err == nil && (page.Scheme == "file" || page.Hostname() == "localhost" || net.ParseIP(page.Hostname()).IsLoopback())) {
-		return nil
-	}
-	if plainName(id) == users.Guest && (given.Unlisted || !c.remoteGuest.Load()) {
-		return fmt.Errorf("the user guest may log in only from a page of localhost, not from one of %.100q", origin)
-	}
-	return nil
 }
 
 // Admit returns nil if the user may connect from remote.

@@ -10,6 +10,8 @@
 //
 // The protocols that have SASL get a client's credentials from one function, SASL.Credentials.
 //
+// A page of another site gets in only with a password of its own (page.go).
+//
 // Before any backend is asked, an address that sends wrong passwords is slowed down (throttle.go). The
 // answers of remote backends are shared and cached (remote.go).
 package login

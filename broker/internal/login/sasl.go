@@ -69,7 +69,7 @@ func (s SASL) Credentials(mechanism string, response []byte) (Credentials, error
 	case loginconf.External: // Only the certificate names the user. As in RabbitMQ, the response is ignored.
 		given.Certificate = s.Certificate
 	case loginconf.Anonymous:
-		given.User, given.Password = s.Anonymous.User, s.Anonymous.Password
+		given.User, given.Password, given.IsImplicit = s.Anonymous.User, s.Anonymous.Password, true
 	}
 	if !wellFormed {
 		return Credentials{}, fmt.Errorf("%s: %w", mechanism, ErrMalformed)

@@ -53,7 +53,7 @@ func TestSASLCredentials(t *testing.T) {
 		{"PLAIN", "\x00\x00", Credentials{}},
 		{"AMQPLAIN", string(table[4:]), Credentials{User: "u", Password: "p"}},
 		{"EXTERNAL", "admin", Credentials{Certificate: s.Certificate}},
-		{"ANONYMOUS", "admin", Credentials{User: "nobody", Password: "n"}},
+		{"ANONYMOUS", "admin", Credentials{User: "nobody", Password: "n", IsImplicit: true}},
 	} {
 		test.want.Remote, test.want.Mechanism = s.Remote, test.mechanism
 		if got, err := s.Credentials(test.mechanism, []byte(test.response)); err != nil || got != test.want {

@@ -2,7 +2,6 @@ package protocolconf
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -19,7 +18,7 @@ func CheckOrigin(text string) error {
 	return nil
 }
 
-// readOrigins reads a WebSocket's list of origins. It returns nil, which allows all pages, if the list has "*".
+// readOrigins reads a WebSocket's list of origins.
 func readOrigins(r *setting.Reader, key string) (origins []string) {
 	for _, word := range r.Below(key + ".") {
 		if !r.Has(key + "." + word) {
@@ -30,9 +29,6 @@ func readOrigins(r *setting.Reader, key string) (origins []string) {
 		if sent := asBrowsersSend(written); sent != written {
 			origins = append(origins, sent)
 		}
-	}
-	if slices.Contains(origins, "*") {
-		return nil
 	}
 	return origins
 }

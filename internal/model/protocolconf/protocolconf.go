@@ -77,7 +77,7 @@ type Stream struct {
 // Web holds the settings of a protocol over WebSocket.
 type Web struct {
 	Path      string
-	Origins   []string // the web pages that may connect; empty for all
+	Origins   []string // the web pages that may connect, or "*"; if it is empty, all may connect, but none is trusted
 	HSTS      string   // the header Strict-Transport-Security; "" for none
 	Binary    bool     // all messages are binary, even those that are text
 	HTTPLogin bool     // the header Authorization stands in for a missing login

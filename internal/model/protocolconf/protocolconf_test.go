@@ -75,7 +75,7 @@ func TestTheAnonymousLoginOfMQTT(t *testing.T) {
 
 func TestOriginsMatchAsPeopleMeanThem(t *testing.T) {
 	for written, want := range map[string]string{
-		"*":                     "",
+		"*":                     "https://b *",
 		"HTTPS://A.example/":    "https://b HTTPS://A.example/ https://a.example",
 		"https://a.example:443": "https://b https://a.example:443 https://a.example",
 		"http://a.example:80/":  "https://b http://a.example:80/ http://a.example",

@@ -22,16 +22,21 @@ const maxRequest = 64 << 10
 // Endpoint says which handshakes a server accepts, and how it answers them.
 type Endpoint struct {
 	Path string
-	// Origins lists the web pages that may connect, as their header Origin names them. An empty list allows all.
-	// A client without that header is no browser, and may always connect.
+	// Origins lists the web pages that may connect, as their header Origin names them. An empty list allows all,
+	// and so does "*". A client without that header is no browser, and may always connect.
 	Origins []string
 	HSTS    string // the header Strict-Transport-Security; "" for none
+}
+
+// Lists reports whether the list of origins includes a page.
+func (e Endpoint) Lists(origin string) bool {
+	return slices.Contains(e.Origins, origin) || slices.Contains(e.Origins, "*")
 }
 
 // admit checks the headers of a handshake, and returns the further headers of its answer.
 func (e Endpoint) admit(request http.Header) (ws.HandshakeHeader, error) {
 	origin := request.Get("Origin")
-	if len(e.Origins) > 0 && request["Origin"] != nil && !slices.Contains(e.Origins, origin) {
+	if len(e.Origins) > 0 && request["Origin"] != nil && !e.Lists(origin) {
 		return nil, ws.RejectConnectionError(ws.RejectionStatus(http.StatusForbidden),
 			ws.RejectionReason(fmt.Sprintf("allow_origins does not list the origin %.100q", origin)))
 	}
@@ -41,7 +46,7 @@ func (e Endpoint) admit(request http.Header) (ws.HandshakeHeader, error) {
 	return ws.HandshakeHeaderHTTP{"Strict-Transport-Security": {e.HSTS}}, nil
 }
 
-// Upgrade answers a client's handshake, and returns a reader of its messages, and its headers Origin and
+// Upgrade answers a client's handshake, and returns a reader of its messages, and its headers Host, Origin and
 // Authorization. It chooses the first subprotocol that the client offers and that is in the list.
 func Upgrade(socket io.ReadWriter, at Endpoint, subprotocols []string) (*Reader, http.Header, error) {
 	header, request := http.Header{}, lines{bufio.NewReaderSize(io.LimitReader(socket, maxRequest), 1<<10)}
@@ -52,6 +57,10 @@ func Upgrade(socket io.ReadWriter, at Endpoint, subprotocols []string) (*Reader,
 				return ws.RejectConnectionError(ws.RejectionStatus(http.StatusNotFound),
 					ws.RejectionReason(fmt.Sprintf("this port serves only WebSocket, at the path %s; it has no SockJS", at.Path)))
 			}
+			return nil
+		},
+		OnHost: func(host []byte) error {
+			header.Set("Host", string(host))
 			return nil
 		},
 		OnHeader: func(key, value []byte) error {

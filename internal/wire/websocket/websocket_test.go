@@ -34,8 +34,8 @@ func TestUpgrade(t *testing.T) {
 		if c.accepted != (err == nil) || !strings.Contains(answer.String(), c.want) {
 			t.Errorf("%s: got %q and the error %v, want %q", c.path, &answer, err, c.want)
 		}
-		if got := fmt.Sprint(header); c.accepted && got != "map[Authorization:[a] Origin:[o]]" {
-			t.Errorf("got the headers %s, want Authorization and Origin", got)
+		if got := fmt.Sprint(header); c.accepted && got != "map[Authorization:[a] Host:[h] Origin:[o]]" {
+			t.Errorf("got the headers %s, want Authorization, Host and Origin", got)
 		}
 	}
 }
@@ -43,7 +43,7 @@ func TestUpgrade(t *testing.T) {
 func TestAnEndpointAdmitsOnlyItsOrigins(t *testing.T) {
 	const request = "GET /ws HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
-	endpoint := Endpoint{Path: "/ws", Origins: []string{"https://a.example", "https://b.example", "*"}, HSTS: "max-age=60"}
+	endpoint := Endpoint{Path: "/ws", Origins: []string{"https://a.example", "https://b.example"}, HSTS: "max-age=60"}
 	for header, admitted := range map[string]bool{
 		"":                                      true,
 		"Origin: https://b.example\r\n":         true,

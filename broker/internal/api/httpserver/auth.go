@@ -81,7 +81,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 	}
 	given := login.Credentials{User: user, Password: password, Remote: remote.Addr(r), Vhost: vhostInPath(pathOf(r))}
 	if s.config.CORS.trustIn(r) == anyPage {
-		given.Origin, given.Unlisted = r.Header.Get("Origin"), true
+		given.Page.Origin = r.Header.Get("Origin")
 	}
 	id, err := s.authenticator.Authenticate(r.Context(), given)
 	if err != nil || given.Vhost == "" || !slices.Contains(id.GivenTags, "administrator") {

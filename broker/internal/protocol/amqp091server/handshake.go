@@ -266,7 +266,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	if err != nil {
 		return err
 	}
-	given.Origin = c.socket.Origin()
+	given.Page = c.socket.Page
 	err = c.admit(ctx, given, client)
 	c.socket.Conn.SetDeadline(time.Now().Add(c.server.config.HandshakeTimeout)) // The login may have waited behind other logins.
 	if err != nil {

@@ -123,7 +123,7 @@ func (c *connection) authenticate(ctx context.Context) (*login.Identity, error) 
 	if err != nil {
 		return nil, err
 	}
-	given.Origin = c.Socket.Origin()
+	given.Page = c.Socket.Page
 	identity, err := c.server.Authenticate(ctx, given.Over("AMQP 1-0", c.Socket.Conn))
 	c.Socket.Conn.SetDeadline(time.Now().Add(transport.LoginTimeout)) // The login may have waited behind other logins.
 	if errors.Is(err, base.ErrLoginUnchecked) {

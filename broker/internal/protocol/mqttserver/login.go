@@ -44,7 +44,7 @@ func (s *Server) maxPacket() int {
 // points into the input.
 func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protocolconf.Web) (*mqtt.Connect, error) {
 	c.maxSize = mqtt.MaxSize
-	header, err := c.Open(ctx, c.server.Transport, socket, web, subprotocols)
+	_, err := c.Open(ctx, c.server.Transport, socket, web, subprotocols)
 	var p mqtt.Packet
 	// Read until the input holds a whole packet. Until then, Cut returns the size 0.
 	for size := 0; err == nil && size == 0; {
@@ -65,7 +65,7 @@ func (c *connection) handshake(ctx context.Context, socket net.Conn, web *protoc
 	if err := c.negotiate(&connect); err != nil {
 		return nil, err
 	}
-	identity, err := c.authenticate(ctx, &connect, header.Get("Origin"))
+	identity, err := c.authenticate(ctx, &connect)
 	if err != nil {
 		return nil, err
 	}
@@ -135,11 +135,10 @@ func (c *connection) negotiate(p *mqtt.Connect) error {
 
 var errSilent = mqtt.Errorf(mqtt.KeepAliveTimeout, "the client has sent nothing for 1.5 times its keep-alive")
 
-// authenticate checks the login, and chooses the vhost as RabbitMQ does. Here the origin is the HTTP header Origin of a
-// WebSocket client, or "".
-func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin string) (*login.Identity, error) {
+// authenticate checks the login, and chooses the vhost as RabbitMQ does.
+func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect) (*login.Identity, error) {
 	s, certificate := c.server, c.Socket.Certificate()
-	given := login.Credentials{User: p.User, Password: p.Password, Remote: c.Socket.Conn.RemoteAddr(), Origin: origin, Client: c.client}
+	given := login.Credentials{User: p.User, Password: p.Password, Remote: c.Socket.Conn.RemoteAddr(), Page: c.Socket.Page, Client: c.client}
 	_, port, _ := net.SplitHostPort(c.Socket.Conn.LocalAddr().String())
 	c.vhost, c.mechanism = s.mapped("mqtt_port_to_vhost_mapping", port, s.Vhost), "PLAIN"
 	switch colon := strings.LastIndexByte(p.User, ':'); {
@@ -149,7 +148,7 @@ func (c *connection) authenticate(ctx context.Context, p *mqtt.Connect, origin s
 	case certificate != nil && s.CertificateLogin:
 		given.Certificate, c.mechanism = certificate, "EXTERNAL"
 	case s.Anonymous:
-		given.User, given.Password = s.User, s.Password
+		given.User, given.Password, given.IsImplicit = s.User, s.Password, true
 	default:
 		return nil, mqtt.Errorf(mqtt.BadLogin, "the client has sent no login, and anonymous logins are turned off")
 	}

@@ -129,16 +129,18 @@ func (c *connection) negotiate(f *stomp.Frame) error {
 // default user stands in.
 func (c *connection) credentials(f *stomp.Frame, request *http.Request) login.Credentials {
 	s := c.server
-	given := login.Credentials{User: f.Text("login", s.User), Remote: c.Socket.Conn.RemoteAddr(), Origin: request.Header.Get("Origin")}
+	given := login.Credentials{User: f.Text("login", s.User), Remote: c.Socket.Conn.RemoteAddr(), Page: c.Socket.Page}
 	if given.User == s.User {
 		given.Password = s.Password
 	}
 	given.Password, c.mechanism = f.Text("passcode", given.Password), "PLAIN"
+	_, hasPasscode := f.Header("passcode")
+	given.IsImplicit = !hasPasscode
 	if _, named := f.Header("login"); named {
 		return given
 	}
 	if user, password, found := request.BasicAuth(); found && s.Web.HTTPLogin {
-		given.User, given.Password = user, password
+		given.User, given.Password, given.IsImplicit = user, password, true
 	} else if certificate := c.Socket.Certificate(); certificate != nil && s.CertificateLogin {
 		given.User, given.Certificate, c.mechanism = certificate.Subject.String(), certificate, "EXTERNAL"
 	}

@@ -6,8 +6,11 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
+	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -58,13 +61,22 @@ func (c *Conn) Open(ctx context.Context, s *Server, socket net.Conn, web *protoc
 	if err != nil {
 		return nil, fmt.Errorf("websocket: %w", err)
 	}
-	c.web = reader
+	c.web, c.Socket.Page = reader, pageOf(header, web)
 	c.Input.Open(c.web)
 	return header, nil
 }
 
 func endpointOf(web *protocolconf.Web) websocket.Endpoint {
 	return websocket.Endpoint{Path: web.Path, Origins: web.Origins, HSTS: web.HSTS}
+}
+
+// pageOf describes the web page that has sent the headers of a handshake.
+func pageOf(header http.Header, web *protocolconf.Web) login.Page {
+	origin := header.Get("Origin")
+	page, err := url.Parse(origin)
+	broker := url.URL{Host: header.Get("Host")}
+	isSameHost := err == nil && page.Host != "" && strings.EqualFold(page.Hostname(), broker.Hostname())
+	return login.Page{Origin: origin, IsTrusted: isSameHost || endpointOf(web).Lists(origin)}
 }
 
 // IsWeb reports whether the client speaks WebSocket. Safe from any goroutine.

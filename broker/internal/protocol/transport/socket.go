@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -24,6 +25,7 @@ type Socket struct {
 	Conn  net.Conn
 	Input *buffers.Reader
 	Web   *WebStream // nil unless the client speaks AMQP over WebSocket
+	Page  login.Page // that has opened the WebSocket; zero for none
 
 	tls     *tls.ConnectionState // nil without TLS
 	sink    *buffers.Sink        // owned by the connection's writer

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/wire/websocket"
@@ -32,7 +33,7 @@ var amqpSubprotocols = []string{"amqp", "AMQPWSB10", "binary"}
 type WebStream struct {
 	conn   net.Conn
 	sizeOf FrameSize // of the output
-	origin string
+	page   login.Page
 
 	// The reader owns these fields.
 	reader *websocket.Reader
@@ -55,23 +56,15 @@ func (s *Socket) UpgradeToAMQP(web *protocolconf.Web, sizeOf FrameSize) error {
 	if err != nil {
 		return fmt.Errorf("websocket: %w", err)
 	}
-	s.UseWeb(&WebStream{conn: s.Conn, origin: header.Get("Origin"), reader: reader}, sizeOf)
+	s.UseWeb(&WebStream{conn: s.Conn, page: pageOf(header, web), reader: reader}, sizeOf)
 	return nil
 }
 
 // UseWeb makes a Socket use the stream of another one, which is not used again.
 func (s *Socket) UseWeb(w *WebStream, sizeOf FrameSize) {
 	w.sizeOf = sizeOf
-	s.Web = w
+	s.Web, s.Page = w, w.page
 	s.Input.Open(w)
-}
-
-// Origin returns the origin of the web page that has opened the Socket's WebStream, or "".
-func (s *Socket) Origin() string {
-	if s.Web == nil {
-		return ""
-	}
-	return s.Web.origin
 }
 
 // Serve says that a connection's writer has started. The stream may be nil.
