@@ -20,7 +20,7 @@ import (
 // ownerInterval is how often a running link looks such an owner up. The backend's cache answers most of the lookups.
 const ownerInterval = 5 * time.Second
 
-// CheckOwner returns why a user may not own a link's parameter, or "". The identity is that of p.Owner.
+// CheckOwner returns why a user may not own a link's parameter, or "". The identity belongs to p.Owner.
 func CheckOwner(p parameters.Parameter, owner *login.Identity) (problem string) {
 	if users.IsOutsideOwner(p.Owner) && keepsOwnersRights(p) {
 		if err := owner.CheckLasting(); err != nil {
