@@ -46,7 +46,7 @@ data: /var/lib/mirrormq
 #tls-options: {ssl_options.versions.1: tlsv1.3}
 
 # Logins by certificate, OAuth 2, LDAP or an HTTP service, with the keys of rabbitmq.conf.
-#logins: {auth_backends.1: internal, auth_backends.2: ldap, auth_ldap.servers.1: ldap.example.com}
+#logins: {auth_backends.1.authn: ldap, auth_backends.1.authz: internal, auth_ldap.servers.1: ldap.example.com}
 
 # AMQP connections from these addresses begin with a header of the PROXY protocol.
 #proxy-from: [10.0.0.5, 10.0.1.0/24]
