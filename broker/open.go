@@ -103,7 +103,7 @@ func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
 		c.Exceptions = membership.NewExceptions(b.config.dataDirectory(), c, func() *membership.Member { return b.member })
 	}
 	endpoint := membership.NewEndpoint(b.config.dataDirectory(), c)
-	endpoint.AsStandby, endpoint.ClusterName = b.config.Standby, b.config.ClusterName
+	endpoint.AsStandby = b.config.Standby
 	return endpoint
 }
 

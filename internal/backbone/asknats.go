@@ -39,6 +39,32 @@ func askNATS(ctx context.Context, c Config, request []byte) ([]byte, error) {
 	return nil, fmt.Errorf("through NATS at %s: %w", link.server.address(), err)
 }
 
+// AskNamesakes puts a request to all running brokers that have c.Name on c.NATS, and returns the answers that come
+// within a second. It returns at once if there is no such broker. It needs no running backbone, and ignores errors.
+func AskNamesakes(ctx context.Context, c Config, request []byte) (answers [][]byte) {
+	c = c.withDefaults()
+	link, err := dialAnyServer(ctx, &c, "looks for namesakes", nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+	if err != nil {
+		return nil
+	}
+	defer link.close()
+	replies, err := link.SubscribeSync(askSubject(c.Cluster) + "." + rand.Text())
+	if err != nil || c.publishProved(link.Conn, askByNameSubject(c.Cluster, c.Name), replies.Subject, request) != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
+	defer cancel()
+	for {
+		m, err := replies.NextMsgWithContext(ctx)
+		if err != nil {
+			return answers
+		}
+		if len(m.Data) > 0 && m.Data[0] == answerFollows {
+			answers = append(answers, m.Data[1:])
+		}
+	}
+}
+
 // dialAnyServer connects to a random one of the configured servers, so that a repeated request gets past a server that
 // has lost its routes.
 func dialAnyServer(ctx context.Context, c *Config, purpose string, options ...nats.Option) (*natsLink, error) {

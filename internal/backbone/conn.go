@@ -80,7 +80,8 @@ func (c *conn) publishToAll(i item) error {
 		return c.bus.publish(i)
 	}
 	first := i
-	first.subject = c.b.subject(c.class, founders)
+	first.subject, first.to = c.b.subject(c.class, founders), founders
+	i.to &^= founders
 	return errors.Join(c.bus.publish(first), c.bus.publish(i))
 }
 

@@ -78,8 +78,9 @@
 //
 // The third broker subscribes to mirrormq.CLUSTER.HASH.CLASS.*.*.1. So one publish reaches any set
 // of recipients. HASH is the hash of the founders' names. Clusters with different founders do not
-// hear each other, so they can't confuse their brokers. On external NATS, the secret keeps apart clusters
-// with the same founders (gate.go).
+// hear each other, so they can't confuse their brokers. On external NATS, the secret (gate.go) and the
+// marks (mark.go) keep apart clusters with the same founders. There, CLUSTER has a second token, of-ID, in the
+// subjects between brokers that have the same cluster id. Hellos never have it.
 //
 // Brokers that joined later have separate subjects. Such a subject has one token for each slot, from
 // the first slot after the founders up to the slot of the last recipient:

@@ -17,8 +17,8 @@ import (
 // names share their subjects. So each hello, request and reply carries a proof: a NATS header with an HMAC of the
 // message, for each of the sender's secrets. Releases up to 0.6.0 neither send nor read the header.
 //
-// The gate drops the hellos of outsiders, whose proof is wrong or missing. All other frames need no proof of their own,
-// because the gate passes only those with the epoch of an admitted hello.
+// The gate drops the hellos of outsiders, whose proof is wrong or missing, or whose mark is another cluster's (mark.go).
+// All other frames need no proof of their own, because the gate passes only those with the epoch of an admitted hello.
 //
 // The gate keeps clusters apart. It doesn't stop an attacker who may use the subjects, and can thus copy an epoch.
 
@@ -31,6 +31,10 @@ var errOtherSecret = errors.New("the cluster has another secret, or this broker'
 // Exceptions decides which outsiders a broker on external NATS still talks to. Its methods are called on the goroutines
 // that receive hellos and requests.
 type Exceptions interface {
+	// Mark returns this broker's mark. It is called periodically. Its Cluster never changes once it is set.
+	Mark() Mark
+	// AdmitsUnmarked reports whether a broker that sends no mark may belong to the cluster.
+	AdmitsUnmarked() bool
 	// AdmitsOldReleases reports whether a broker that sends no proof may belong to the cluster.
 	AdmitsOldReleases() bool
 	// IsExempt reports whether a peer with this incarnation stays a member although its secret differs.
@@ -54,6 +58,8 @@ const (
 // noExceptions is the default of Config.Exceptions.
 type noExceptions struct{}
 
+func (noExceptions) Mark() Mark                   { return Mark{} }
+func (noExceptions) AdmitsUnmarked() bool         { return true }
 func (noExceptions) AdmitsOldReleases() bool      { return false }
 func (noExceptions) IsExempt(string, uint64) bool { return false }
 func (noExceptions) NoteProof(string)             {}
@@ -74,13 +80,17 @@ func (c *Config) proofs(message []byte) []string {
 	return []string{prove(c.Secret)}
 }
 
-// publishProved publishes a message with its proofs. NATS before 2.2 has no headers, and gets none.
-func (c *Config) publishProved(nc *nats.Conn, subject, reply string, message []byte) error {
+// proved returns a message with its proofs. NATS before 2.2 has no headers, and gets none.
+func (c *Config) proved(nc *nats.Conn, subject, reply string, message []byte) *nats.Msg {
 	m := &nats.Msg{Subject: subject, Reply: reply, Data: message}
 	if nc.HeadersSupported() {
 		m.Header = nats.Header{proofHeader: c.proofs(message)}
 	}
-	return nc.PublishMsg(m)
+	return m
+}
+
+func (c *Config) publishProved(nc *nats.Conn, subject, reply string, message []byte) error {
+	return nc.PublishMsg(c.proved(nc, subject, reply, message))
 }
 
 // isProved reports whether the sender of a message shares a secret with this broker.
@@ -116,6 +126,7 @@ func incarnationIn(k kind, body []byte) uint64 {
 type gate struct {
 	admitted [maxBrokers]atomic.Uint64 // the epoch of the last admitted hello
 	greeted  [maxBrokers]atomic.Int64  // when that hello came, as the time since Backbone.began
+	kin      atomic.Uint64             // bit n is set if that hello of broker n had this cluster's id
 	// The lock remote.receiving of the class Beats guards the next two fields.
 	refusedSince [maxBrokers]time.Time // the first refusal since the last admitted hello, or zero
 	warned       [maxBrokers]time.Time
@@ -142,25 +153,34 @@ func (c *conn) receiveExternal(nc *nats.Conn, m *nats.Msg) {
 
 func (b *Backbone) admitsHello(nc *nats.Conn, m *nats.Msg, h head, body []byte) bool {
 	isPeer, name := b.roster().has(h.sender), b.name(h.sender)
-	judged := b.judgeHello(nc, m, h, body)
+	judged, sender := b.judgeHello(nc, m, h, body), b.kinshipOf(nc, m)
 	switch {
 	case judged == helloRefused:
-		if isPeer {
-			b.noteRefusal(h.sender, time.Now())
-		}
+		b.noteRefusal(h.sender, "it has another cluster secret, or its release is too old to prove the secret")
+		return false
+	case sender == noKin:
+		b.noteRefusal(h.sender, "it belongs to another cluster, or has other addresses in --cluster")
+		return false
+	case sender == possibleKin && b.hearsKin(h.sender):
 		return false
 	case judged == helloProved && isPeer:
 		b.config.Exceptions.NoteProof(name)
 	case judged == helloExempt && b.gate.admitted[h.sender].Load() != h.epoch:
 		b.config.Logger.Warn("a member has another cluster secret than this broker: it stays a member, but give all brokers the same secret", "broker", name)
 	}
+	b.gate.kin.Store(withBit(b.gate.kin.Load(), h.sender, sender == kin))
 	b.gate.admitted[h.sender].Store(h.epoch)
 	b.gate.greeted[h.sender].Store(int64(time.Since(b.began)))
 	b.gate.refusedSince[h.sender] = time.Time{}
 	return true
 }
 
-// helloJudgment says whether, and why, the gate admits a hello.
+// hearsKin reports whether broker n runs with this cluster's id. An empty namesake must not displace it.
+func (b *Backbone) hearsKin(n uint8) bool {
+	return hasBit(b.gate.kin.Load()&b.greetedSince(time.Now().Add(-b.config.Silence)), n)
+}
+
+// helloJudgment says whether a hello passes the check of the secret, and why.
 type helloJudgment uint8
 
 const (
@@ -190,7 +210,7 @@ func (b *Backbone) greeterOf(nc *nats.Conn, m *nats.Msg) uint64 {
 		return 0
 	}
 	defer b.exit()
-	if b.judgeHello(nc, m, h, body) == helloRefused {
+	if b.judgeHello(nc, m, h, body) == helloRefused || b.kinshipOf(nc, m) == noKin {
 		return 0
 	}
 	return 1 << h.sender
@@ -206,8 +226,11 @@ func (b *Backbone) greetedSince(since time.Time) (set uint64) {
 }
 
 // noteRefusal warns if only an outsider has used a peer's name for a while. Beside the real peer, it concerns nobody.
-func (b *Backbone) noteRefusal(n uint8, now time.Time) {
-	g := &b.gate
+func (b *Backbone) noteRefusal(n uint8, why string) {
+	if !b.roster().has(n) {
+		return
+	}
+	g, now := &b.gate, time.Now()
 	if g.refusedSince[n].IsZero() {
 		g.refusedSince[n] = now
 	}
@@ -215,8 +238,7 @@ func (b *Backbone) noteRefusal(n uint8, now time.Time) {
 		return
 	}
 	g.warned[n] = now
-	b.config.Logger.Warn("a member is away, and a broker with its name is ignored: it has another cluster secret, or its release is too old to prove the secret",
-		"broker", b.name(n))
+	b.config.Logger.Warn("a member is away, and a broker with its name is ignored: "+why, "broker", b.name(n))
 }
 
 // askedExternal is like Backbone.asked, but turns outsiders away.

@@ -43,7 +43,7 @@ func (externalCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
 type remote struct {
 	c    *conn
 	link atomic.Pointer[natsLink] // nil while there is none
-	// receiving is held while a frame is handled. The last frame of a closed link may overlap with the next link's first.
+	// receiving is held while a frame is handled, because each subscription of each link has a goroutine of its own.
 	receiving longlock.Mutex
 }
 
@@ -69,9 +69,13 @@ func (r *remote) drop() {
 	}
 }
 
-func (r *remote) subscribe(nc *nats.Conn) error {
-	c, config := r.c, r.c.b.config
-	sub, err := nc.Subscribe(c.b.ownSubject(c.class), func(m *nats.Msg) {
+// subscribeToFrames subscribes to this broker's frames among some subjects, unless those are nil.
+func (r *remote) subscribeToFrames(nc *nats.Conn, s *subjects) error {
+	if s == nil {
+		return nil
+	}
+	c, config := r.c, &r.c.b.config
+	sub, err := nc.Subscribe(s.ownSubject(c.class), func(m *nats.Msg) {
 		r.receiving.Lock()
 		defer r.receiving.Unlock()
 		c.receiveExternal(nc, m)
@@ -82,8 +86,15 @@ func (r *remote) subscribe(nc *nats.Conn) error {
 	// NATS silently drops messages beyond this limit. Config.Transit keeps the lanes below the limit,
 	// and datagrams have their own bound. A lane detects a dropped frame as a gap.
 	limit := int64(config.Transit+2*config.MaxPayload+maxDatagramBytes) * maxBrokers
-	if err := sub.SetPendingLimits(-1, int(min(limit, math.MaxInt))); err != nil {
-		return err
+	return sub.SetPendingLimits(-1, int(min(limit, math.MaxInt)))
+}
+
+func (r *remote) subscribe(nc *nats.Conn) error {
+	c, config := r.c, &r.c.b.config
+	for _, s := range []*subjects{c.b.uplink.mark.Load().subjects, c.b.subjects} {
+		if err := r.subscribeToFrames(nc, s); err != nil {
+			return err
+		}
 	}
 	if c.takesRequests() {
 		asked := func(m *nats.Msg) { c.b.askedExternal(nc, m) }
@@ -95,7 +106,7 @@ func (r *remote) subscribe(nc *nats.Conn) error {
 			return err
 		}
 	}
-	_, err = nc.Subscribe(c.b.noRespondersSubject(c.class), func(m *nats.Msg) {
+	_, err := nc.Subscribe(c.b.noRespondersSubject(c.class), func(m *nats.Msg) {
 		if len(m.Data) == 0 && m.Header.Get("Status") == "503" {
 			c.noResponders(m.Subject)
 		}
@@ -116,16 +127,28 @@ func (c *conn) failedExternal(_ *nats.Conn, _ *nats.Subscription, err error) {
 }
 
 func (r *remote) publish(i item) error {
-	link := r.link.Load()
+	b, link := r.c.b, r.link.Load()
 	switch {
 	case link == nil:
 		return nats.ErrDisconnected
-	case i.isReply, kind(i.bytes[0]).holdsHello():
-		return r.c.b.config.publishProved(link.Conn, i.subject, i.reply, i.bytes)
-	case i.reply != "":
+	case i.isReply:
+		return b.config.publishProved(link.Conn, i.subject, i.reply, i.bytes)
+	case kind(i.bytes[0]).holdsHello():
+		hello := b.config.proved(link.Conn, i.subject, i.reply, i.bytes)
+		if hello.Header != nil {
+			hello.Header.Set(markHeader, b.uplink.mark.Load().header)
+		}
+		return link.PublishMsg(hello)
+	}
+	ours := i.to & b.gate.kin.Load()
+	if ours == 0 {
 		return link.PublishRequest(i.subject, i.reply, i.bytes)
 	}
-	return link.Publish(i.subject, i.bytes)
+	err := link.PublishRequest(b.uplink.mark.Load().subjects.subject(r.c.class, ours), i.reply, i.bytes)
+	if others := i.to &^ ours; err == nil && others != 0 {
+		return link.PublishRequest(b.subject(r.c.class, others), i.reply, i.bytes)
+	}
+	return err
 }
 
 // flush does nothing. nats.go flushes on a goroutine of its own, and calling its Flush method would

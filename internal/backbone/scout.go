@@ -49,6 +49,7 @@ func (u *uplink) awaitBetterServer(ctx context.Context) (natsServer, bool) {
 			return natsServer{}, false
 		}
 		now := time.Now()
+		u.updateMark()
 		u.announced.learn(u.remotes[Beats].link.Load(), now)
 		if now.Sub(connected) < missAfter {
 			continue

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -26,6 +27,7 @@ type uplink struct {
 	b       *Backbone
 	dialer  *natsDialer
 	remotes [classes]*remote
+	mark    atomic.Pointer[ownMark]
 	lost    chan struct{} // holds a token after a connection in use has closed
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -38,6 +40,7 @@ type uplink struct {
 
 func newUplink(b *Backbone) *uplink {
 	u := &uplink{b: b, dialer: newNATSDialer(&b.config), lost: make(chan struct{}, 1), announced: announcedServers{}}
+	u.mark.Store(b.newOwnMark(Mark{}))
 	for class, c := range b.conns {
 		u.remotes[class] = &remote{c: c}
 	}
@@ -138,6 +141,7 @@ func (u *uplink) outlivesLoss() bool {
 // A load balancer may choose another server for each connection. Those connections stay open until the end, so that
 // the wanted server's turn comes even if the balancer prefers the server with the fewest clients.
 func (u *uplink) fill(ctx context.Context, s natsServer) bool {
+	u.updateMark()
 	strays := 0
 	for _, r := range slices.Backward(u.remotes[:]) {
 		for r.link.Load() == nil {

@@ -18,7 +18,7 @@ const (
 // part of the client protocol.
 type item struct {
 	subject, reply string
-	to             uint64 // the set of recipients that may be reached by a detour through another broker
+	to             uint64 // the set of recipients, if another way than the subject may reach them: see detour.go and mark.go
 	bytes          []byte
 	frame          *frame // set for a data frame; the frame owns the item's bytes
 	datagram       bool

@@ -99,6 +99,10 @@ func TestEmptyFoundersServeNobodyBesideAPromotedSiteOnNATS(t *testing.T) {
 			s := startSites(t, founders)
 			stopAll(s.Cluster)
 			s.promote()
+			for name, config := range s.Configs {
+				config.ClusterName = "renamed"
+				s.Configs[name] = config
+			}
 			for name, w := range loseDisks(s.Cluster, s.Names) {
 				<-w.started
 				if w.err == nil {
@@ -168,8 +172,6 @@ func TestAPromotedSiteStopsNoOtherClusterOnItsNATS(t *testing.T) {
 	}{
 		{"another secret", 2, withSecret("that of staging")},
 		{"another secret and one founder", 1, withSecret("that of staging")},
-		{"another cluster name", 2, named("staging")},
-		{"another cluster name and one founder", 1, named("staging")},
 		{"other addresses", 2, func(c *broker.Config) { c.Cluster["b1"], c.Cluster["b2"] = "127.0.0.1:1", "127.0.0.1:2" }},
 	} {
 		t.Log("a cluster with", row.name)

@@ -9,6 +9,7 @@
 //	founding.go        whether a listed broker founds a cluster, joins one, or waits
 //	former_cluster.go  listening for brokers that joined later, which an empty founder doesn't know
 //	survey.go          asking brokers whether they have a cluster
+//	namesakes.go       stopping one of two brokers that external NATS can't keep apart
 //	other_founders.go  detecting listed brokers that run in another cluster
 //	announce.go        writing this broker's address and zone (zone.go) into the member list
 //	join.go            the join request, and how a broker sends it

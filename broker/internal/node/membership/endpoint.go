@@ -23,8 +23,6 @@ const MinSecret = 16
 type Endpoint struct {
 	// AsStandby makes this broker join as a standby. It must be set before any method is called.
 	AsStandby bool
-	// ClusterName is the name that this broker's settings give its cluster, or "". It is set together with AsStandby.
-	ClusterName string
 
 	data       datadir.Directory
 	config     atomic.Pointer[backbone.Config]
@@ -67,8 +65,17 @@ func (l *Endpoint) AcceptSecret(next string) {
 func (m *Member) Connect(ctx context.Context) error {
 	m.Life.SetNotReady("this broker is not yet listening for the other brokers")
 	m.Cluster.Replacements.WarnIfNotMember()
+	own := m.claim()
+	if own != nil {
+		if err := m.checkNamesakes(ctx, own); err != nil {
+			return err
+		}
+	}
 	if err := m.Cluster.Start(ctx); err != nil {
 		return err
+	}
+	if own != nil {
+		m.Life.Run(m.watchNamesakes)
 	}
 	m.Life.SetCluster(m.Cluster)
 	if !m.Cluster.Alone() {

@@ -25,6 +25,7 @@ type exceptions struct {
 	data      datadir.Directory
 	logger    *slog.Logger
 	hasSecret bool
+	listed    backbone.Mark // the mark while there is no member
 	member    func() *Member
 
 	mu     sync.Mutex
@@ -34,14 +35,26 @@ type exceptions struct {
 // NewExceptions returns the exceptions for a broker with the settings c, which name external NATS servers. The callback
 // returns nil while an empty broker has not opened its groups.
 func NewExceptions(data datadir.Directory, c backbone.Config, member func() *Member) backbone.Exceptions {
-	if c.Secret == "" {
-		c.Logger.Warn("the cluster has no secret, so nothing keeps it apart from other clusters on its NATS: set --cluster-secret-file")
-	}
 	proved, err := datadir.ReadProved(data)
 	if err != nil { // The members' next hellos write the file again.
 		c.Logger.Warn("can't read which members have proved the cluster secret", "err", err)
 	}
-	return &exceptions{data: data, logger: c.Logger, hasSecret: c.Secret != "", member: member, proved: proved}
+	return &exceptions{data: data, logger: c.Logger, hasSecret: c.Secret != "", listed: markOfList(c), member: member, proved: proved}
+}
+
+func (e *exceptions) Mark() backbone.Mark {
+	if m := e.member(); m != nil {
+		return m.mark()
+	}
+	return e.listed
+}
+
+// markLevel is the format level from which every member sends a backbone.Mark.
+const markLevel = 8
+
+func (e *exceptions) AdmitsUnmarked() bool {
+	m := e.member()
+	return m == nil || m.Metadata.FormatLevel() < markLevel
 }
 
 func (e *exceptions) AdmitsOldReleases() bool {

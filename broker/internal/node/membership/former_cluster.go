@@ -114,7 +114,8 @@ func (l *Endpoint) listen(ctx context.Context, f Founding, ask connectedAsker) (
 func sightingFrom(answer *standing, own backbone.Config) sighting {
 	_, isListed := own.Peers[answer.Name]
 	onlySharesNATS := own.NATS != "" && !slices.Equal(answer.Founders, slices.Sorted(maps.Keys(own.Peers)))
-	isUnrelated := answer.IsStranger || onlySharesNATS
+	hasOtherAddresses := answer.Claim != nil && !answer.Claim.Mark.MayMatch(markOfList(own))
+	isUnrelated := answer.IsStranger || onlySharesNATS || hasOtherAddresses
 	switch {
 	case isUnrelated:
 		return sighting{}

@@ -82,21 +82,17 @@ func isVacant(members *memberlist.Members, lost *memberlist.Member) bool {
 	})
 }
 
-// isInPlaceOf reports whether this broker stands in the place of the site that a promoted cluster has lost. With the
-// embedded backbone, it does if the two have met. External NATS also connects unrelated clusters, so there this broker
-// must know a lost broker by its name and address, and must not be given another cluster name than that site had.
-// REQUIRES: promoted.Takeover is set.
-func (l *Endpoint) isInPlaceOf(promoted *memberlist.Members) bool {
-	config, formerName := l.Config(), promoted.Takeover.FromName
-	if config.NATS == "" {
-		return true
-	}
-	if l.ClusterName != "" && formerName != "" && l.ClusterName != formerName {
-		return false
-	}
-	return slices.ContainsFunc(promoted.Brokers, func(b memberlist.Member) bool {
-		return b.Lost && b.Backbone != "" && config.Peers[b.Name] == b.Backbone
-	})
+// isInPlaceOf reports whether this broker stands in the place of the brokers that a cluster has lost. With the embedded
+// backbone, it does if the two have met. External NATS also connects unrelated clusters, so there this broker must know
+// a lost broker by its name and address. A cluster's name proves nothing, because operators change it.
+func (l *Endpoint) isInPlaceOf(successor *memberlist.Members) bool {
+	isInPlace := func(b memberlist.Member) bool { return b.Lost && l.knows(b) }
+	return l.Config().NATS == "" || slices.ContainsFunc(successor.Brokers, isInPlace)
+}
+
+// knows reports whether this broker's settings have a broker of that name at the same address.
+func (l *Endpoint) knows(b memberlist.Member) bool {
+	return b.Backbone != "" && l.Config().Peers[b.Name] == b.Backbone
 }
 
 // takeNotice stops this broker if it belongs to the replaced cluster, or has founded one in that cluster's place.

@@ -49,6 +49,8 @@ type joinRequest struct {
 	// Founders holds the sender's list of brokers if the request is only a survey. A survey also sets Name, and
 	// sets Member to noMember. An empty broker's survey has its Identity too.
 	Founders []string `json:"founders,omitempty"`
+	// Claim is set in a survey that the sender addresses to its namesakes. Release 0.7.0 ignores it.
+	Claim *claim `json:"claim,omitempty"`
 	// FoundedBy is set if the request may reach several clusters. Only the one with these founders answers.
 	FoundedBy []string `json:"founded_by,omitempty"`
 	// Promoted is set if the request only tells of a promotion. It holds the members of the promoted cluster, and Lost

@@ -34,6 +34,7 @@ func (m *Member) Answer(ctx context.Context, request []byte) []byte {
 		m.takeNotice(r)
 	case len(r.Founders) > 0:
 		answer.Standing = m.answerSurvey(r)
+		m.hearNamesake(r)
 	case r.FoundedBy != nil && !slices.Equal(r.FoundedBy, m.Layout.Members().Founders):
 		err = errNotForThisBroker
 	case r.Cluster != 0 && m.Layout.Members().Takeover.Of(r.Cluster) != nil:

@@ -47,10 +47,10 @@ func (m *Member) WatchRemoval(ask func(request []byte) []byte) {
 		var answer joinAnswer
 		switch {
 		case json.Unmarshal(ask(request), &answer) != nil: // No broker has answered.
+		case m.Endpoint.isUnrelated(m.Layout.Members(), answer.Members):
 		case answer.Removed:
 			m.end(answer.Members)
 			return
-		case answer.Lost && m.Endpoint.isUnrelated(m.Layout.Members(), answer.Members):
 		case answer.Lost: // The cluster was recovered, or its standby was promoted, without this broker.
 			m.endLost(answer.Members)
 			return

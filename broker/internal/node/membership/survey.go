@@ -50,6 +50,8 @@ type standing struct {
 	IsStranger bool `json:"stranger,omitempty"`
 	// Witness is set by an empty broker that has seen a cluster. It names a broker of that cluster.
 	Witness string `json:"witness,omitempty"`
+	// Claim is set on external NATS. Release 0.7.0 omits it.
+	Claim *claim `json:"claim,omitempty"`
 }
 
 // parseStanding returns the standing in the reply to a survey, or nil if the reply has none.
@@ -101,6 +103,7 @@ func (m *Member) answerSurvey(r joinRequest) *standing {
 	return &standing{
 		Name: m.name, IsEmpty: m.Cluster.Founding.IsActive(), Expects: m.Cluster.Founding.Expects(r.Name, r.Founders, r.Identity),
 		Founders: m.Layout.Members().Founders, IsStranger: m.Layout.Members().Named(r.Name) == nil, Witness: m.Endpoint.sightings.get().witness,
+		Claim: m.claim(),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
@@ -76,11 +77,16 @@ func (m *Member) endIfLost(reply []byte) bool {
 	return true
 }
 
-// isUnrelated reports whether the answer Lost comes from a promoted site that only shares external NATS with this
-// broker's cluster. That site goes by the raft id, and founders with the same names have the same ids in all clusters.
-func (l *Endpoint) isUnrelated(own, successor *memberlist.Members) bool {
-	isPromoted := successor != nil && successor.Takeover != nil
-	return isPromoted && successor.Takeover.Of(own.Cluster) == nil && own.Takeover == nil && !l.isInPlaceOf(successor)
+// isUnrelated reports whether the member list in an answer comes from a cluster that only shares external NATS with this
+// broker's. That cluster goes by the raft id, and founders with the same names have the same ids in all clusters.
+func (l *Endpoint) isUnrelated(own, other *memberlist.Members) bool {
+	switch {
+	case other == nil || l.isInPlaceOf(other):
+		return false
+	case own.Cluster == 0: // This founder has not received its cluster's first member list.
+		return !slices.ContainsFunc(other.Brokers, l.knows)
+	}
+	return other.Cluster != own.Cluster && other.Takeover.Of(own.Cluster) == nil
 }
 
 // endLost stops this broker, because a new cluster has taken the place of this broker's cluster. The argument is

@@ -29,32 +29,35 @@ func TestALostBrokerTellsAPromotionFromARecovery(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLostSiteAndItsEmptyFoundersObeyAPromotedSiteOnNATS(t *testing.T) {
-	const lostAt, elsewhere = "old:6222", "other:6222"
+func TestABrokerOnNATSObeysOnlyItsOwnClusterAndItsSuccessors(t *testing.T) {
+	const same, elsewhere = "old:6222", "other:6222"
+	lost := []memberlist.Member{{Name: "b1", Backbone: same, Lost: true}}
+	promoted := &memberlist.Members{Cluster: 9, Brokers: lost, Takeover: &entry.Takeover{From: 7}}
+	recovered := &memberlist.Members{Cluster: 9, Brokers: lost}
+	plain := &memberlist.Members{Cluster: 7, Brokers: []memberlist.Member{{Name: "b1", Backbone: same}}}
 	for name, c := range map[string]struct {
-		cluster                      uint64
-		address, ownName, formerName string
-		isEmbedded, wantUnrelated    bool
+		cluster                   uint64
+		address                   string
+		other                     *memberlist.Members
+		isEmbedded, wantUnrelated bool
 	}{
-		"the lost cluster, moved and renamed": {cluster: 7, address: elsewhere, ownName: "new", formerName: "shop"},
-		"a founder with the old flags":        {address: lostAt, ownName: "shop", formerName: "shop"},
-		"a founder without a cluster name":    {address: lostAt, formerName: "shop"},
-		"a promotion by release 0.6.0":        {address: lostAt, ownName: "shop"},
-		"another cluster name":                {address: lostAt, ownName: "staging", formerName: "shop", wantUnrelated: true},
-		"another address":                     {cluster: 8, address: elsewhere, formerName: "shop", wantUnrelated: true},
-		"the embedded backbone":               {address: elsewhere, ownName: "staging", formerName: "shop", isEmbedded: true},
+		"the lost site, moved":               {cluster: 7, address: elsewhere, other: promoted},
+		"a founder at the lost site":         {address: same, other: promoted},
+		"a stranger beside a promoted site":  {cluster: 8, address: elsewhere, other: promoted, wantUnrelated: true},
+		"a broker that a recovery left out":  {cluster: 7, address: same, other: recovered},
+		"a stranger beside a recovery":       {cluster: 8, address: elsewhere, other: recovered, wantUnrelated: true},
+		"a member, moved":                    {cluster: 7, address: elsewhere, other: plain},
+		"a stranger with the same addresses": {cluster: 8, address: same, other: plain, wantUnrelated: true},
+		"a late founder":                     {address: same, other: plain},
+		"another cluster's founder":          {address: elsewhere, other: plain, wantUnrelated: true},
+		"the embedded backbone":              {address: elsewhere, other: promoted, isEmbedded: true},
 	} {
 		config := backbone.Config{Name: "b1", Peers: map[string]string{"b1": c.address}}
 		if !c.isEmbedded {
 			config.NATS = "nats"
 		}
 		l := NewEndpoint(datadir.Directory{}, config)
-		l.ClusterName = c.ownName
-		promoted := &memberlist.Members{
-			Brokers:  []memberlist.Member{{Name: "b1", Backbone: lostAt, Lost: true}},
-			Takeover: &entry.Takeover{From: 7, FromName: c.formerName},
-		}
-		if got := l.isUnrelated(&memberlist.Members{Cluster: c.cluster}, promoted); got != c.wantUnrelated {
+		if got := l.isUnrelated(&memberlist.Members{Cluster: c.cluster}, c.other); got != c.wantUnrelated {
 			t.Errorf("%s: isUnrelated is %v, want %v", name, got, c.wantUnrelated)
 		}
 	}
