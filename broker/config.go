@@ -122,7 +122,7 @@ type Config struct {
 	// "classic" (default), "quorum" or "stream". It should be the same on all brokers.
 	DefaultQueueType string
 	// ClusterName names the cluster at each start, unless the cluster has federation upstreams. It should
-	// be the same on all brokers. Default: the stored name, or the first broker's name.
+	// be the same on all brokers. Default: the stored name; a new cluster adds a random part to its first broker's name.
 	ClusterName string
 	// Groups is the number of queue groups. Default: 1 for a standalone broker; in a cluster one for each
 	// broker, and at least 3. Once a number is given, joining brokers add no groups. The number never falls.

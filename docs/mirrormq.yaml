@@ -137,7 +137,7 @@ data: /var/lib/mirrormq
 # The type of queues that are declared without one, unless their vhost sets it: classic, quorum or stream.
 #default-queue-type: classic
 
-# The cluster's name, for federation and metrics. By default, the first broker's name.
+# The cluster's name, for federation and metrics. By default, the first broker's name and a random part.
 #cluster-name: east
 
 # ---- When a message is confirmed

@@ -44,6 +44,10 @@ func twoSites(t *testing.T) (up, down *site) {
 	return newSite(t, b, "up"), newSite(t, b, "down")
 }
 
+func (s *site) clusterName() string {
+	return bt.Get[struct{ Name string }](s.T, s.broker, "cluster-name").Name
+}
+
 func (s *site) uri() string { return s.uriAt(s.broker.AMQPAddr().String()) }
 
 func (s *site) uriAt(address string) string {

@@ -32,7 +32,7 @@ func TestAnExchangeLinkKeepsItsQueueWhileItReconnects(t *testing.T) {
 	bt.Must(t, down.QueueUnbind("reader", "old", "news", nil))
 	down.Bind("reader", "new", "news")
 	// A link leaves an exchange like this behind if it is cut while it replaces its internal exchange.
-	const queue = "federation: news -> b1:down:news"
+	queue := "federation: news -> " + down.clusterName() + ":down:news"
 	bt.Must(t, up.ExchangeDeclare(queue+" B", "fanout", true, true, true, false, nil))
 	line.Heal()
 	down.awaitLink(apitypes.LinkRunning, "")
@@ -199,8 +199,8 @@ func TestAClusterHasOneLinkAndOneUpstreamQueue(t *testing.T) {
 	down.awaitLink(apitypes.LinkRunning, "")
 	up.tell("after")
 	expectWords(t, down.Subscribe("reader"), "before during after")
-	if queues := up.helpers("queues"); !slices.Equal(queues, []string{"federation: news -> b1"}) {
-		t.Errorf("the upstream has the queues %q, want only 'federation: news -> b1'", queues)
+	if queues := up.helpers("queues"); !slices.Equal(queues, []string{"federation: news -> " + down.clusterName()}) {
+		t.Errorf("the upstream has the queues %q, want only the one of this cluster", queues)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	down.change("DELETE", "parameters/federation-upstream/VHOST/renamed", "")
 	other.Heal()
 	wait.For(t, "only the queue and the exchange that must never be deleted", func() bool {
-		return slices.Equal(up.helpers("queues"), []string{"federation: news -> b1:kept:news"}) && len(up.helpers("exchanges")) == 1
+		return slices.Equal(up.helpers("queues"), []string{"federation: news -> " + down.clusterName() + ":kept:news"}) && len(up.helpers("exchanges")) == 1
 	})
 }
 
@@ -258,6 +258,9 @@ func TestClustersWithEqualNamesAreToldWhatToType(t *testing.T) {
 		sites = append(sites, newSite(t, b, "shop"))
 	}
 	hub, first, second := sites[0], sites[1], sites[2]
+	for _, s := range sites {
+		s.change("PUT", "cluster-name", `{"name":"same"}`)
+	}
 	const advice = "mirrormq rabbitmqctl set_cluster_name "
 	start := func(s *site, from *site) {
 		s.putUpstream("source", from.uri(), "")
@@ -343,4 +346,22 @@ func TestInvalidFederationSettingsAreRefused(t *testing.T) {
 			t.Errorf("%s is refused with %s, want %q and no password", c.body, answer, c.want)
 		}
 	}
+}
+
+func TestTwoNewClustersWithTheSameBrokersEachGetAllMessages(t *testing.T) {
+	t.Parallel()
+	start := func() *site {
+		b, _ := bt.StartBroker(t)
+		return newSite(t, b, "shop")
+	}
+	hub, first, second := start(), start(), start()
+	here, there := first.read("#"), second.read("#")
+	for _, s := range []*site{first, second} {
+		s.putUpstream("source", hub.uri(), "")
+		s.putPolicy("^news$", `"federation-upstream":"source"`)
+		s.awaitLink(apitypes.LinkRunning, "")
+	}
+	hub.tell("one two")
+	expectWords(t, here, "one two")
+	expectWords(t, there, "one two")
 }

@@ -114,13 +114,15 @@ func TestARenamedBrokerThatFederatesKeepsTheClustersName(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 1, bt.Standalone)
 	bt.Request(t, c.Brokers["b1"], bt.Guest, "PUT", "parameters/federation-upstream/%2F/far", `{"value":{"uri":"amqp://"}}`, 201)
+	clusterName := func() string { return bt.Get[struct{ Name string }](t, c.Brokers["b1"], "cluster-name").Name }
+	before := clusterName()
 	c.Stop("b1")
 	config := c.Configs["b1"]
 	config.Name = "renamed"
 	c.Configs["b1"] = config
 	c.Start("b1")
 	c.Eventually("the member's new name", func() bool { return c.Member("b1", "renamed").Name != "" })
-	if got := bt.Get[struct{ Name string }](t, c.Brokers["b1"], "cluster-name").Name; got != "b1" {
-		t.Errorf("the cluster has the name %q, want b1", got)
+	if got := clusterName(); got != before {
+		t.Errorf("the cluster has the name %q, want %q", got, before)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // that ends with … is matched as a prefix.
 func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "data")
-	s := clitest.ServeAt(t, data, "--name", "b1")
+	s := clitest.ServeAt(t, data, "--name", "b1", "--cluster-name", "east")
 	t.Setenv("MIRRORMQ_API", "")
 	t.Setenv("MIRRORMQ_DATA", data)
 	exported := filepath.Join(t.TempDir(), "definitions.json")
@@ -36,7 +36,7 @@ func TestRabbitMQsToolsManageTheBroker(t *testing.T) {
 		{"await_startup", 0, "", ""},
 		{"status", 0, "Status of node b1 ...\nRuntime\n\nOS PID: …", ""},
 		{"-q status --formatter json", 0, `{"active_plugins":["rabbitmq_amqp1_0","rabbitmq_auth_backend_cache",…`, ""},
-		{"cluster_status", 0, "Cluster status of node b1 ...\nBasics\n\nCluster name: b1\n\nDisk Nodes\n\nb1\n\nRunning Nodes\n\nb1\n\nVersions\n\nb1: RabbitMQ …", ""},
+		{"cluster_status", 0, "Cluster status of node b1 ...\nBasics\n\nCluster name: east\n\nDisk Nodes\n\nb1\n\nRunning Nodes\n\nb1\n\nVersions\n\nb1: RabbitMQ …", ""},
 		{"add_vhost shop --description mine", 0, "Adding vhost \"shop\" ...\n", ""},
 		{"add_vhost shop", 0, "Adding vhost \"shop\" ...\n", ""},
 		{"-s list_vhosts name description", 0, "/\tDefault virtual host\nshop\tmine\n", ""},

@@ -71,7 +71,7 @@ func serveFlags() []cli.Flag {
 		&cli.IntFlag{Name: "default-delivery-limit", EnvVars: envName("default-delivery-limit"), Usage: "redeliver a message up to `N` times in quorum queues that set no limit; give each broker the same value", DefaultText: "no limit"},
 		text("default-queue-type", "classic", "`TYPE` of queues that are declared without one, unless their vhost sets it: classic, quorum or stream; give each broker the same value"),
 		&cli.StringFlag{
-			Name: "cluster-name", EnvVars: envName("cluster-name"), DefaultText: "the stored name, or the first broker's",
+			Name: "cluster-name", EnvVars: envName("cluster-name"), DefaultText: "the stored name, or a unique one",
 			Usage: "`NAME` of the cluster, for federation and metrics; give each broker the same value",
 		},
 		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB; the broker needs 16 times as much memory"),

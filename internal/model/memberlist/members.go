@@ -15,6 +15,8 @@ type Members struct {
 	Version uint64 `json:"version"`
 	// Cluster is the cluster's random id.
 	Cluster uint64 `json:"cluster"`
+	// Name is the cluster's name unless an operator sets another. It is "" if a release before 0.8.0 has founded it.
+	Name string `json:"name,omitempty"`
 	// Founders holds the sorted names of the brokers that created the cluster. A founder's position in this list is
 	// its slot, the small number that addresses it in the backbone. The list keeps its length even if a founder
 	// leaves, because the founders interleave the ids of their channels and consumers: of three founders, the first

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 
@@ -53,15 +54,15 @@ func parseParameter(r *varint.Reader) parameters.Parameter {
 	return parameters.Parameter{Vhost: r.Text(), Component: r.Text(), Name: r.Text(), Value: r.Text()}
 }
 
-// ClusterName returns the configured cluster name. If none is configured, it returns the first
-// broker's name, or "" if there are no brokers.
+// ClusterName returns the configured cluster name. If none is configured, it returns the name that the cluster got
+// when it was founded, or else the first broker's name. It returns "" if there are no brokers.
 func (s *State) ClusterName() (name string) {
 	stored := s.parameters.Global(parameters.ClusterName) // a JSON string
 	if stored != "" && json.Unmarshal([]byte(stored), &name) == nil && name != "" {
 		return name
 	}
 	if s.members != nil && len(s.members.Brokers) > 0 {
-		return s.members.Brokers[0].Name
+		return cmp.Or(s.members.Name, s.members.Brokers[0].Name)
 	}
 	return ""
 }

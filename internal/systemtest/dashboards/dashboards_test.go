@@ -152,7 +152,7 @@ func check(t *testing.T, p *prometheus, counters bool, at func() time.Time, want
 		if counters {
 			metric, off = fmt.Sprintf("rate(%s[%ds])", metric, int(window.Seconds())), tolerance
 		}
-		query := `sum((` + metric + `) * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) rabbitmq_identity_info{rabbitmq_cluster="b1", namespace="", rabbitmq_endpoint="aggregated"}) by(rabbitmq_node)`
+		query := `sum((` + metric + `) * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) rabbitmq_identity_info{rabbitmq_cluster=~"b1-.+", namespace="", rabbitmq_endpoint="aggregated"}) by(rabbitmq_node)`
 		wait.Until(t, fields[0], func() error {
 			values, err := p.query(t, query, at())
 			if err != nil {

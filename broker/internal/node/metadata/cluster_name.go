@@ -9,12 +9,12 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// appendKeptName keeps a federating cluster's name when its first broker is renamed. By default the cluster is named
-// after that broker, and its queues at the upstreams are named after the cluster. With a new name, the links would
-// leave the messages in those queues behind. So this function appends an op that stores the present name.
+// appendKeptName keeps a federating cluster's name when its first broker is renamed. A cluster from before release
+// 0.8.0 is named after that broker, and its queues at the upstreams are named after the cluster. With a new name, the
+// links would leave the messages in those queues behind. So this function appends an op that stores the present name.
 func appendKeptName(ops []byte, s *topology.State, next *memberlist.Members) []byte {
 	known := s.Members()
-	if known == nil || known.Brokers[0].Name == next.Brokers[0].Name || !Federates(s) {
+	if known == nil || known.Name != "" || known.Brokers[0].Name == next.Brokers[0].Name || !Federates(s) {
 		return ops
 	}
 	return AppendClusterName(ops, s.ClusterName())

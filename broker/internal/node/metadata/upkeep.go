@@ -70,9 +70,6 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 		next = placement.Rebalance(known, u.peers.Reaches, u.peers.Lost)
 	}
 	if next != nil {
-		// By default the cluster has the name of its first broker, and the new list may rename that broker. Federation
-		// links name their upstream queues after the cluster, so a new cluster name would leave the messages in those
-		// queues behind. In that case appendKeptName adds an op that keeps the cluster's present name.
 		u.propose(topology.AppendPutMembers(appendKeptName(raftgroup.TakeOps(), s, next), next), func() {
 			u.logger.Debug("the members have changed in the topology", "version", next.Version)
 		})

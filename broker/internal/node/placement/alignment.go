@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -74,6 +75,9 @@ func (m *Layout) initialMembers(raft replicate.Members, told Announced) *memberl
 	// Until now each broker has followed its own --groups. The list takes the highest number, so no group is lost.
 	first := withGroups(m.Members(), told.Groups).NextVersion()
 	first.Cluster = base.RandomID()
+	// Many clusters have brokers with the same names. Two clusters with one name would share a queue at a federation
+	// upstream, and each would get half of its messages.
+	first.Name = fmt.Sprintf("%s-%08x", first.Brokers[0].Name, first.Cluster>>32)
 	for i := range first.Brokers {
 		b := &first.Brokers[i]
 		b.Backbone, b.AMQP = told.Backbones[b.Name], told.AMQP[b.Name]
