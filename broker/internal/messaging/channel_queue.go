@@ -88,8 +88,6 @@ func (ch *Channel) newChannelQueue(q *topology.Queue, b *groupBuffer, id queue.C
 			b.group.Limit(ch.id, n)
 		}
 	}
-	// Log a warning if x-consumer-timeout is a string, because only a number has an effect.
-	ch.Declarer.WarnOfTextTimeout(q.Name, arguments)
 	s := &channelQueue{buffer: b, queue: q, channel: ch, get: id == 0, subscription: subscription{q.ID, id}, ownTimeout: arguments["x-consumer-timeout"]}
 	s.readPolicies()
 	return s

@@ -142,17 +142,32 @@ func keysSurviveATransactionAndAMove(t *testing.T, b *broker.Broker) {
 	expectInOrder(t, others, "a3")
 }
 
+func TestARedeclareCanNeitherAddNorChangeTheOrderByKey(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("plain", nil)
+	c.Declare("keyed", byCustomer)
+	for _, name := range []string{"plain", "keyed"} {
+		_, err := bt.NewClient(t, b).QueueDeclare(name, true, false, false, false, amqp091.Table{"x-group-header": "shop"})
+		refusal, isRefused := errors.AsType[*amqp091.Error](err)
+		if !isRefused || refusal.Code != amqp091.PreconditionFailed || !strings.Contains(refusal.Reason, "x-group-header") {
+			t.Errorf("the declare of %s has the result %v, want 406 for x-group-header", name, err)
+		}
+	}
+	c.Declare("keyed", nil) // A program that asks for no order loses nothing.
+}
+
 func ignoredArgumentsAreLogged(t *testing.T, b *broker.Broker, log string) {
 	c := bt.NewClient(t, b)
 	c.Declare("plain", nil)
 	c.DeclareExchange("plain", "fanout")
 	for range 2 {
 		c.Declare("keyed", byCustomer)
-		c.Declare("plain", byCustomer)
+		c.Declare("plain", amqp091.Table{"x-consumer-timeout": 60_000})
 		bt.Must(t, c.ExchangeDeclare("plain", "fanout", true, false, false, false, amqp091.Table{"x-message-deduplication": true}))
 	}
 	text := string(bt.ValueOf[[]byte](t)(os.ReadFile(log)))
-	if strings.Count(text, "keeps its arguments") != 2 || !strings.Contains(text, "queue=plain vhost=/ argument=x-group-header") ||
+	if strings.Count(text, "keeps its arguments") != 2 || !strings.Contains(text, "queue=plain vhost=/ argument=x-consumer-timeout") ||
 		!strings.Contains(text, "exchange=plain vhost=/ argument=x-message-deduplication") {
 		t.Errorf("want one warning for the queue plain and one for the exchange, in this log:\n%s", text)
 	}

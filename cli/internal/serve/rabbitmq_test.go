@@ -214,8 +214,7 @@ func TestTheClusterNameAndTheDefaultQueueTypeCount(t *testing.T) {
 	}
 	s := serve("east")
 	shell := clitest.Shell{URL: s.AMQP}
-	shell.Run(t, "", "queue", "declare", "q", "--arg", "x-consumer-timeout=5").Want(t, exit.OK)
-	s.Stderr.WaitFor(t, "no effect, because it is text")
+	shell.Run(t, "", "queue", "declare", "q").Want(t, exit.OK)
 	shell.Run(t, `{"vhosts": [{"name": "old", "default_queue_type": "classic"}],
 		"queues": [{"name": "i", "vhost": "/", "durable": true}, {"name": "i", "vhost": "old", "durable": true}],
 		"parameters": [{"component": "federation-upstream", "vhost": "/", "name": "unused", "value": {"uri": "amqp:///old"}}]}`,

@@ -62,7 +62,7 @@ const (
 	Unchecked                      // The declaration of a classic or quorum queue is not checked against the row.
 	AnyValue                       // A declaration may give any value, whatever the row's Kind.
 	Dependent                      // A declaration fails unless it also has the argument that Argument.Needs names.
-	OrDigits                       // A declaration may write the number as text, as in RabbitMQ. It then has no effect.
+	OrDigits                       // A declaration may write the number as text, as in RabbitMQ.
 	AckQuorum                      // The value may also be a number of replicas.
 	HeaderName                     // The text has 1 to 255 bytes.
 	Age                            // The text is a number and a unit, such as 7D.

@@ -12,7 +12,7 @@ import (
 const maxIgnoredArguments = 1000
 
 // ignoredArgument is an argument that a client tried to add to an existing object, or to change. The kind is "queue"
-// or "exchange". WarnOfTextTimeout uses the kind "text" for its own warnings.
+// or "exchange".
 type ignoredArgument struct{ kind, vhost, name, argument string }
 
 // ignoredArguments holds the arguments that the broker has warned about. It warns only once about
@@ -38,11 +38,12 @@ func (s *ignoredArguments) add(a ignoredArgument) bool {
 
 // checkIgnored logs the arguments that have no effect in the declaration of an existing queue or exchange. Without
 // the warning, nobody would notice that the feature which the client asked for is off. A client that has asked for
-// strict declarations gets an error instead.
+// strict declarations gets an error instead. So does one that asks for an order by key, because no program for
+// RabbitMQ sends that argument.
 func (d *Declarer) checkIgnored(kind, name string, existing, wanted amqp.Table) *amqp.Error {
 	c := d.Client
 	for _, argument := range topology.IgnoredArguments(existing, wanted) {
-		if c.IsStrict {
+		if c.IsStrict || argument == "x-group-header" {
 			return topology.CheckArgument(argument, fmt.Sprintf("%s '%s' in vhost '%s'", kind, name, c.Vhost), existing, wanted)
 		}
 		if c.Broker.ignored.add(ignoredArgument{kind, c.Vhost, name, argument}) {
@@ -51,13 +52,4 @@ func (d *Declarer) checkIgnored(kind, name string, existing, wanted amqp.Table) 
 		}
 	}
 	return nil
-}
-
-// WarnOfTextTimeout logs that a queue's or a consumer's x-consumer-timeout has no effect, if it is text.
-func (d *Declarer) WarnOfTextTimeout(queue string, arguments amqp.Table) {
-	const name = "x-consumer-timeout"
-	c := d.Client
-	if _, isText := arguments[name].(string); isText && c.Broker.ignored.add(ignoredArgument{"text", c.Vhost, queue, name}) {
-		c.Log.Warn("an argument has no effect, because it is text: send a number", "queue", queue, "vhost", c.Vhost, "argument", name)
-	}
 }

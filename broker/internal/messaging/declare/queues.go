@@ -173,7 +173,6 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 		if err != nil {
 			return err
 		}
-		d.WarnOfTextTimeout(q.Name, q.Arguments)
 		if created && m.ForSubscriber && q.Exclusive {
 			d.Channel.BoundSubscription(q)
 		}

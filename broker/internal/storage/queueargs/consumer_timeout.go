@@ -1,6 +1,7 @@
 package queueargs
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -11,16 +12,23 @@ import (
 // first valid value counts: the consumer's own x-consumer-timeout, the queue's argument or policy,
 // and the broker's setting.
 func ConsumerTimeout(q *topology.Queue, own any, broker time.Duration) time.Duration {
-	ofQueue := q.Argument("x-consumer-timeout")
-	if _, isText := ofQueue.(string); isText { // Text sets no time, and must not hide the policy's time.
-		if applied := q.Policies(); applied != nil {
-			ofQueue = applied.Definition["consumer-timeout"]
-		}
+	var ofPolicy any // It counts if the queue's argument is invalid, which release 0.2.0 allowed.
+	if applied := q.Policies(); applied != nil {
+		ofPolicy = applied.Definition["consumer-timeout"]
 	}
-	for _, v := range [...]any{own, ofQueue} {
-		if ms, ok := amqp.Integer(v); ok && ms >= 0 {
+	for _, v := range [...]any{own, q.Argument("x-consumer-timeout"), ofPolicy} {
+		if ms, ok := milliseconds(v); ok && ms >= 0 {
 			return lifetime(ms)
 		}
 	}
 	return broker
+}
+
+// milliseconds reads a number, which may be written as text.
+func milliseconds(v any) (ms int64, ok bool) {
+	if text, isText := v.(string); isText {
+		ms, err := strconv.ParseInt(text, 10, 64)
+		return ms, err == nil
+	}
+	return amqp.Integer(v)
 }

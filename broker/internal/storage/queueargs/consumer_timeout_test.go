@@ -9,9 +9,18 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-func TestATimeoutInTextHidesNoOtherTimeout(t *testing.T) {
-	q := &topology.Queue{Name: "q", Type: "quorum", Arguments: amqp.Table{"x-consumer-timeout": "5"}}
-	if got := ConsumerTimeout(q, "5", time.Hour); got != time.Hour {
+func TestATimeoutInDigitsCounts(t *testing.T) {
+	q := &topology.Queue{Name: "q", Type: "quorum", Arguments: amqp.Table{"x-consumer-timeout": "60000"}}
+	for own, want := range map[any]time.Duration{nil: time.Minute, "1000": time.Second, "0": 0} {
+		if got := ConsumerTimeout(q, own, time.Hour); got != want {
+			t.Errorf("the consumer's argument is %v: got %v, want %v", own, got, want)
+		}
+	}
+}
+
+func TestAnInvalidTimeoutHidesNoOtherTimeout(t *testing.T) {
+	q := &topology.Queue{Name: "q", Type: "quorum", Arguments: amqp.Table{"x-consumer-timeout": "soon"}}
+	if got := ConsumerTimeout(q, "soon", time.Hour); got != time.Hour {
 		t.Errorf("got %v, want the broker's hour", got)
 	}
 	attach, err := topology.Preview([]policies.Policy{
@@ -21,7 +30,7 @@ func TestATimeoutInTextHidesNoOtherTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	attach(q)
-	if got := ConsumerTimeout(q, "5", time.Hour); got != time.Second {
+	if got := ConsumerTimeout(q, "soon", time.Hour); got != time.Second {
 		t.Errorf("got %v, want the policy's second", got)
 	}
 }
