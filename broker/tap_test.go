@@ -146,7 +146,10 @@ func TestTheTapSaysWhyAQueueGivesUpAMessage(t *testing.T) {
 
 	for target, detail := range map[string]string{"none": "routes to no queue", "full": "is full"} {
 		from := "to-" + target
-		send(from, amqp091.Table{"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
+		send(from, amqp091.Table{
+			"x-queue-type": "quorum", "x-message-ttl": 1,
+			"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target, "x-dead-letter-strategy": "at-most-once",
+		})
 		want := []string{"published " + from, "discarded " + from + " expired"}
 		if target == "full" {
 			want = append(want, "refused full queue_full")

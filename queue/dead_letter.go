@@ -5,8 +5,8 @@ import "encoding/binary"
 // This file enqueues dead letters in their target queues. A source may send a dead letter several times, so each
 // target records which deaths it has received. "Dead letters" in doc.go explains the rules.
 //
-// There are two ops. A source sends the op KeptLetter if its strategy is at-least-once: it keeps its message, and
-// repeats the op until all targets have the dead letter. Other sources send the op DeadLetter, and accept a refusal.
+// There are two ops. A source usually sends the op KeptLetter: it keeps its message, and repeats the op until all
+// targets have the dead letter. A source that accepts a refusal sends the op DeadLetter.
 // The two differ in how they treat a target, and in when they report a failure (an OpResult):
 //
 //	the target                DeadLetter                             KeptLetter

@@ -325,7 +325,7 @@
 // although it may be a duplicate. That dead letter and the messages before it are marked as
 // redelivered.
 //
-// A full target refuses an op DeadLetter for good. A source with the strategy at-least-once sends the op
+// A full target refuses an op DeadLetter for good. A source that must not lose its message sends the op
 // KeptLetter instead, and repeats it until no target refuses it.
 //
 // Dead letters don't use the deduplication for producers, because that mechanism would lose them in

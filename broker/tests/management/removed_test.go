@@ -128,9 +128,7 @@ func TestEachDeadLetterIsCountedAsDeliveredOrDiscarded(t *testing.T) {
 	c.Declare("wrong key", deadTo("amq.direct", "other"))
 	c.Declare("unbound", amqp091.Table{"x-dead-letter-exchange": "amq.topic"})
 	c.Declare("own keys", amqp091.Table{"x-dead-letter-exchange": "amq.direct"})
-	c.Declare("full", amqp091.Table{ // Without reject-publish, the strategy has no effect.
-		"x-queue-type": "quorum", "x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
-	})
+	c.Declare("full", amqp091.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-most-once"})
 	c.Declare("missing", amqp091.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "dlxx"})
 	c.Declare("cycle", deadTo("", "cycle"))
 	for queue, want := range map[string]figures.Fates{

@@ -3,17 +3,30 @@ package queues
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // keptCount is more than the leader retries at a time.
 const keptCount = 70
+
+const smallLength = 20
+
+// declareTargets binds two queues to amq.fanout: "small" refuses messages beyond smallLength, and "large" takes all.
+func declareTargets(c bt.Client) {
+	c.Declare("small", amqp091.Table{"x-max-length": int32(smallLength), "x-overflow": "reject-publish"})
+	c.Declare("large", nil)
+	c.Bind("small", "", "amq.fanout")
+	c.Bind("large", "", "amq.fanout")
+}
 
 // rejectNumbers publishes numbered messages to "q" and rejects them. It returns once their dead letters
 // have had their first attempt, because the close of a channel waits for that.
@@ -68,16 +81,69 @@ func TestADeadLetterWaitsForRoomInEachTarget(t *testing.T) {
 	t.Parallel()
 	b, c := bt.StartWithClient(t)
 	c.Declare("q", bt.AtLeastOnce("amq.fanout"))
-	c.Declare("small", amqp091.Table{"x-max-length": int32(20), "x-overflow": "reject-publish"})
-	c.Declare("large", nil)
-	c.Bind("small", "", "amq.fanout")
-	c.Bind("large", "", "amq.fanout")
+	declareTargets(c)
 	rejectNumbers(t, b, keptCount)
-	expectKept(t, b, keptCount-20)
+	expectKept(t, b, keptCount-smallLength)
 
 	expectNumbers(t, c, "small")
 	bt.AwaitEmpty(t, b, "q")
 	c.ExpectReady("large", keptCount)
+}
+
+func TestADeadLetterWaitsForAFullTargetByDefault(t *testing.T) {
+	t.Parallel()
+	for _, source := range []struct {
+		name, kind string
+		isDurable  bool
+	}{{"classic", "classic", true}, {"quorum", "quorum", true}, {"in memory", "classic", false}} {
+		t.Run(source.name, func(t *testing.T) {
+			t.Parallel()
+			b, c := bt.StartWithClient(t)
+			arguments := amqp091.Table{"x-queue-type": source.kind, "x-dead-letter-exchange": "amq.fanout"}
+			_, err := c.QueueDeclare("q", source.isDurable, false, false, false, arguments)
+			bt.Must(t, err)
+			declareTargets(c)
+			rejectNumbers(t, b, keptCount)
+			expectKept(t, b, keptCount-smallLength)
+			wait.For(t, "the reason in the API", func() bool { return bt.Queue(t, b, "q").WaitsFor == figures.LacksTargetRoom })
+
+			c.PublishConfirmed("q", bt.Texts("later")...)
+			c.ExpectQueue("q", "later")
+			expectNumbers(t, c, "small")
+			bt.AwaitEmpty(t, b, "q")
+			c.ExpectReady("large", keptCount)
+			if discarded := bt.Queue(t, b, "q").Discarded.Sum(); discarded != 0 {
+				t.Errorf("%d messages count as discarded, want none", discarded)
+			}
+		})
+	}
+}
+
+func TestAQueueDoesNotExpireWhileItsDeadLettersWaitForAFullTarget(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	declareTargets(c)
+	c.Declare("q", amqp091.Table{"x-dead-letter-exchange": "amq.fanout"})
+	rejectNumbers(t, b, keptCount)
+	awaitEnd := func(name string) {
+		wait.For(t, "the end of "+name, func() bool {
+			return !slices.ContainsFunc(bt.Get[[]apitypes.Queue](t, b, "queues"), func(q apitypes.Queue) bool { return q.Name == name })
+		})
+	}
+	bt.Request(t, b, bt.Guest, http.MethodPut, "policies/%2F/p", `{"pattern":"^q$","definition":{"expires":50}}`, http.StatusCreated)
+	c.Declare("later", amqp091.Table{"x-expires": 500})
+	awaitEnd("later")
+
+	expectNumbers(t, c, "small")
+	awaitEnd("q")
+}
+
+func TestAtLeastOnceNeedsNoOverflowMode(t *testing.T) {
+	t.Parallel()
+	b, c := bt.StartWithClient(t)
+	c.Declare("q", amqp091.Table{"x-queue-type": "quorum", "x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once"})
+	rejectNumbers(t, b, 1)
+	expectKept(t, b, 1)
 }
 
 // A dead letter tells its target which numbers have left the source. That must not include a kept one.

@@ -134,9 +134,8 @@ func TestBehaviourRejectPublishDLX(t *testing.T) {
 	bt.AwaitEmpty(t, b, "q")
 }
 
-// If a full queue refuses a dead letter, the dead letter is lost, as with RabbitMQ's at-most-once
-// strategy. But with x-overflow set to reject-publish-dlx, the full queue passes the refused dead letter
-// on to its own dead-letter exchange.
+// With the strategy at-most-once, a dead letter that a full queue refuses is lost, as in RabbitMQ. A full queue with
+// reject-publish-dlx needs no strategy at the source: it passes the dead letter on to its own dead-letter exchange.
 func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	t.Parallel()
 	b, c := bt.StartWithClient(t)
@@ -148,7 +147,11 @@ func TestBehaviourAFullQueueRefusesDeadLetters(t *testing.T) {
 	c.Declare("passes on", arguments)
 	for _, to := range []string{"drops", "passes on"} {
 		source := "source of " + to
-		c.Declare(source, amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to})
+		arguments = amqp091.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to}
+		if to == "drops" {
+			arguments["x-queue-type"], arguments["x-dead-letter-strategy"] = "quorum", "at-most-once"
+		}
+		c.Declare(source, arguments)
 		c.PublishConfirmed(source, bt.Texts("a b")...)
 		for range 2 {
 			d, _, err := c.Get(source, false)

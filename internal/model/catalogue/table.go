@@ -98,7 +98,7 @@ func delivery() []Argument {
 		Name: "x-dead-letter-strategy", Quorum: Compared, Kind: Choice,
 		Choices: []string{"at-most-once", "at-least-once"}, Refusal: "invalid_dlx_strategy",
 		PolicyKey: "dead-letter-strategy", PolicyRefusal: notValid + "dead letter strategy",
-		Title: "Dead-letter strategy", Help: "With at-least-once and the overflow mode reject-publish, the queue keeps a dead letter that has no route, or whose target is full.",
+		Title: "Dead-letter strategy", Help: "By default, a dead letter waits for a full target. With at-most-once it is dropped. With at-least-once it also waits for a route.",
 	}, {
 		Name: "x-max-priority", Classic: Compared, Kind: Count, Max: atMost(255),
 		Refusal: "{max_value_exceeded,%v}",

@@ -28,6 +28,7 @@ var knownDifferences = []known{
 	{"- **[Priorities]", nil},            // A script with a quorum queue sets none.
 	{"- **During a memory alarm**", nil}, // A script then declares and binds nothing.
 	{"- **`basic.get`**", nil},           // No script asks such a queue.
+	{"- **[Dead letters]", nil},          // None goes to a queue that may refuse it.
 	{"| [consumer timeout]", fields("consumers/consumer_timeout")},
 	{"- **`CC`.**", fields("dead letter/CC")},
 	{"- **A nack**", fields("basic.nack/(Multiple|Requeue)")},

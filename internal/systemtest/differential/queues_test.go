@@ -39,11 +39,12 @@ func (s *script) declareAll() {
 	}
 	for _, name := range workQueues {
 		s.add(s.drawQueue(name))
-		s.add(&queue{amqp.QueueDeclare{Queue: name + ".dead", Durable: true, Arguments: deadLetteringTo(pick(s, name, pauseQueue, "nowhere"))}})
+		back := deadLetteringTo(pick(s, s.asTarget(name), pauseQueue, "nowhere"))
+		s.add(&queue{amqp.QueueDeclare{Queue: name + ".dead", Durable: true, Arguments: back}})
 		s.call(administrator, &amqp.ExchangeDeclare{Exchange: name + ".dlx", Type: "fanout", Durable: true})
 		s.call(administrator, &amqp.QueueBind{Queue: name + ".dead", Exchange: name + ".dlx"})
 	}
-	expiring := deadLetteringTo(workQueues[0])
+	expiring := deadLetteringTo(s.asTarget(workQueues[0]))
 	expiring["x-message-ttl"] = int32(1)
 	s.add(&queue{amqp.QueueDeclare{Queue: pauseQueue, Durable: true, Arguments: expiring}})
 	for range 6 {
@@ -55,6 +56,15 @@ func (s *script) declareAll() {
 func (s *script) add(q *queue) {
 	s.queues[q.Queue] = q
 	s.call(administrator, &q.QueueDeclare)
+}
+
+// asTarget returns the routing key for dead letters to a work queue. It leads nowhere if the queue may refuse them,
+// because RabbitMQ would drop those that MirrorMQ keeps.
+func (s *script) asTarget(name string) string {
+	if arguments := s.queues[name].Arguments; arguments["x-max-length"] != nil && arguments["x-overflow"] == "reject-publish" {
+		return "nowhere"
+	}
+	return name
 }
 
 func deadLetteringTo(name string) amqp.Table {

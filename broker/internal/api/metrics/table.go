@@ -237,7 +237,7 @@ var table = []family{
 		{counter, "queue_messages_removed_total", "", "Messages that left the queue or that it did not store, by reason.", eachQueueBy[figures.Removal]("reason", func(q *queue) []uint64 { return q.Removed[:] })},
 		{counter, "dead_letters_delivered_total", "", "Dead letters that reached a queue.", total(func(t totals) uint64 { return t.DeadLettered })},
 		{counter, "queue_dead_letters_delivered_total", "", "Dead letters of the queue that reached a queue.", each(deadLetteringQueues, func(q *queue) uint64 { return q.DeadLettered })},
-		{counter, "dead_letter_attempts_failed_total", "", "Failed attempts to deliver a dead letter that an at-least-once queue keeps.", total(func(t totals) uint64 { return t.Deaths.Kept })},
+		{counter, "dead_letter_attempts_failed_total", "", "Failed attempts to deliver a dead letter that its queue keeps.", total(func(t totals) uint64 { return t.Deaths.Kept })},
 		{counter, "messages_discarded_total", "", "Dead messages that reached no queue, by cause.", totalBy[figures.Discard]("cause", func(t totals) []uint64 { return t.Discarded[:] })},
 		{counter, "queue_messages_discarded_total", "", "Dead messages of the queue that reached no queue, by cause.", eachQueueBy[figures.Discard]("cause", func(q *queue) []uint64 { return q.Discarded[:] })},
 		{gauge, "messages_bytes", "", "Bytes of the messages in all queues.", total(func(t totals) uint64 { return t.MessagesBytes })},

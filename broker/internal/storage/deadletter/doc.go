@@ -14,9 +14,8 @@
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
 //  3. The worker submits the dead letters to the groups of their target queues (publish.go).
-//  4. The original messages are settled, which removes them from their queue. If the dead letters
-//     stay in the same group, one log entry enqueues them and settles the originals. Otherwise a
-//     separate entry settles the originals once all dead letters are committed.
+//  4. Once the dead letters are committed, the original messages are settled, which removes them
+//     from their queue.
 //  5. Job.Done is called, in the order of the queue's jobs.
 //
 // A crash or stop before step 4 leaves the messages in their queue, where the next
@@ -26,12 +25,12 @@
 // A queue that ends with its connection leaves the topology while its jobs may be unfinished. Its group
 // keeps the queue and its last record until those jobs are done: see Source.LastRecord.
 //
-// As in RabbitMQ, a message is dropped if no queue takes it or its dead-letter exchange is missing.
+// As in RabbitMQ, a message is dropped if it has no route or its dead-letter exchange is missing.
 // The worker reports each message to its group as delivered or as discarded, with the cause (fates.go).
 //
-// A queue with the strategy at-least-once drops no dead message. The worker
-// settles only those that all their targets have taken, and the job ends all the same. The group's leader
-// hands the others over again later: see kept.go in package deaths.
+// The worker settles only the messages that all their targets have taken, and the job ends all the same. The group's
+// leader hands the others over again later: see kept.go in package deaths. A queue's strategy can widen or
+// narrow these cases (strategy.go).
 //
 // # Blocked jobs
 //

@@ -10,24 +10,32 @@ import (
 )
 
 // fates finds out what becomes of the dead messages that are submitted together. A dead letter counts as
-// delivered if at least one queue takes it. If its source keeps dead messages, all its queues must take it.
+// delivered if at least one queue takes it. If its source keeps the message, all its queues must take it.
 type fates struct {
 	// mu guards the other fields once the dead letters are submitted, because their groups answer concurrently.
 	mu        sync.Mutex
 	letters   []letter
 	lost      uint64 // how many letters have failed
 	discarded figures.Discarded
+	kept      figures.Discarded // why messages stay in their queue
 }
 
 // letter is a dead letter that has a route.
 type letter struct {
 	message    entry.MessageID
+	keeps      bool            // see strategy.keeps
 	failsAfter int32           // it has failed once that many more groups have turned it down
 	failure    figures.Discard // set once it has failed
 }
 
-// discard counts a message that is not submitted to any queue.
-func (f *fates) discard(cause figures.Discard) { f.discarded[cause]++ }
+// fail counts a message whose dead letter has no route, or was turned down.
+func (f *fates) fail(cause figures.Discard, keeps bool) {
+	if keeps {
+		f.kept[cause]++
+	} else {
+		f.discarded[cause]++
+	}
+}
 
 // answered takes one group's outcome. Only the ops whose dead letters that group has turned down have a result.
 func (f *fates) answered(letters []int32, o raftgroup.Outcome) {
@@ -58,7 +66,7 @@ func (f *fates) turnDown(letter int32, why queue.Code) {
 	} else {
 		l.failure = figures.NoRoute // The target queue has ended meanwhile.
 	}
-	f.discard(l.failure)
+	f.fail(l.failure, l.keeps)
 }
 
 // total returns the counts. REQUIRES: all groups have answered.
@@ -66,10 +74,10 @@ func (f *fates) total() figures.Fates {
 	return figures.Fates{DeadLettered: uint64(len(f.letters)) - f.lost, Discarded: f.discarded}
 }
 
-// delivered returns the messages whose dead letters have not failed. REQUIRES: all groups have answered.
-func (f *fates) delivered() (messages []entry.Range) {
+// appendReleased appends the messages that the source has kept until their delivery. REQUIRES: all groups have answered.
+func (f *fates) appendReleased(messages []entry.Range) []entry.Range {
 	for _, l := range f.letters {
-		if l.failsAfter > 0 {
+		if l.keeps && l.failsAfter > 0 {
 			messages = entry.AppendID(messages, l.message)
 		}
 	}

@@ -74,7 +74,7 @@ type Source interface {
 	Messages(context.Context, entry.QueueID, []entry.Range) ([]Message, error)
 	// CountFates records what became of a queue's dead messages. It must not block.
 	CountFates(*topology.Queue, queue.Cause, figures.Fates)
-	// CountKept records why dead messages stay in a queue with the strategy at-least-once. It must not block.
+	// CountKept records why dead messages stay in their queue for a retry. It must not block.
 	CountKept(*topology.Queue, queue.Cause, figures.Discarded)
 }
 

@@ -24,13 +24,12 @@ var errNoRecord = errors.New("the queue has no record")
 
 // deadLetters are dead letters of one job that are submitted together.
 type deadLetters struct {
-	job *Job
-	// keeps is true if the source keeps each message whose dead letter doesn't reach all its targets.
-	keeps  bool
-	groups []groupOps
-	// settleAtOnce lists the messages whose dead letters all stay in the source group. A single log
-	// entry both enqueues those dead letters and settles the messages. settleAfter lists the other
-	// messages, which are settled once all dead letters are committed.
+	job      *Job
+	strategy strategy
+	groups   []groupOps
+	// These two list the messages that are settled whatever their targets answer. settleAtOnce has those whose dead
+	// letters all stay in the source group: a single log entry both enqueues the dead letters and settles the messages.
+	// settleAfter has the others, which are settled once all dead letters are committed.
 	settleAtOnce, settleAfter []entry.Range
 	size                      int // approximate bytes of all ops, and of the references that the queues will keep
 	fates                     fates
@@ -68,7 +67,7 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
 	if !ok {
 		w.traceWithoutExchange(d, in, m.ID)
-		d.fates.discard(figures.NoDeadLetterExchange)
+		d.fates.fail(figures.NoDeadLetterExchange, false)
 		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
 		return nil, nil
 	}
@@ -119,17 +118,17 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	if err := w.address(d, queues); err != nil {
 		return nil, err
 	}
+	keeps := d.strategy.keeps(queues)
 	if w.config.Tap.IsOn() {
-		w.trace(d, m.ID, &content, tracedRoute{exchange, keys[0], d.passed, queues, ifNone})
+		w.trace(d, m.ID, &content, tracedRoute{exchange, keys[0], d.passed, queues, ifNone, keeps})
 	}
 	if len(queues) == 0 {
-		d.fates.discard(ifNone)
+		d.fates.fail(ifNone, keeps)
 	} else {
-		content.Properties = properties
-		content.BCC = bcc
-		d.append(m, exchange, keys[0], content.Field(), content.Body)
+		content.Properties, content.BCC = properties, bcc
+		d.append(m, keeps, exchange, keys[0], content.Field(), content.Body)
 	}
-	d.planSettle(m.ID, queues)
+	d.planSettle(m.ID, queues, keeps)
 	d.size += 16
 	return nil, nil
 }
@@ -163,9 +162,9 @@ func (w *Worker) admits(ctx context.Context, j *Job, m *Message, queues []*topol
 }
 
 // planSettle notes when the source may remove a message whose dead letter goes to the given queues.
-func (d *deadLetters) planSettle(id entry.MessageID, queues []*topology.Queue) {
+func (d *deadLetters) planSettle(id entry.MessageID, queues []*topology.Queue, keeps bool) {
 	switch {
-	case d.keeps: // The targets' answers decide.
+	case keeps: // The targets' answers decide.
 	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != d.job.Source.ID() }):
 		d.settleAfter = entry.AppendID(d.settleAfter, id)
 	default:
@@ -189,7 +188,7 @@ func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
 }
 
 // append appends a message to the ops of the groups that have queues for it.
-func (d *deadLetters) append(m *Message, exchange, key string, properties, body []byte) {
+func (d *deadLetters) append(m *Message, keeps bool, exchange, key string, properties, body []byte) {
 	var groups int32
 	for i := range d.groups {
 		to := &d.groups[i]
@@ -198,7 +197,7 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 		}
 		switch {
 		case m.Death.Sequence == 0:
-		case d.keeps:
+		case keeps:
 			to.ops = queue.AppendKeptLetter(to.ops, m.Death, m.Settled)
 		default:
 			to.ops = queue.AppendDeadLetter(to.ops, m.Death, m.Settled)
@@ -211,10 +210,10 @@ func (d *deadLetters) append(m *Message, exchange, key string, properties, body 
 		to.queues = to.queues[:0]
 	}
 	failsAfter := groups
-	if d.keeps {
+	if keeps {
 		failsAfter = 1
 	}
-	d.fates.letters = append(d.fates.letters, letter{message: m.ID, failsAfter: failsAfter})
+	d.fates.letters = append(d.fates.letters, letter{message: m.ID, keeps: keeps, failsAfter: failsAfter})
 }
 
 // fullWindow returns the first full window that a message needs, or nil if all have room. A message
@@ -270,9 +269,7 @@ func (w *Worker) submit(d *deadLetters) {
 		if !refused.Load() {
 			d.count(record)
 		}
-		if d.keeps {
-			d.settleAfter = d.fates.delivered()
-		}
+		d.settleAfter = d.fates.appendReleased(d.settleAfter)
 		if len(d.settleAfter) == 0 || refused.Load() {
 			w.closeOne(j)
 			return
@@ -296,9 +293,8 @@ func (w *Worker) submit(d *deadLetters) {
 func (d *deadLetters) count(record *topology.Queue) {
 	d.reportTraced()
 	j, total := d.job, d.fates.total()
-	if d.keeps && total.Discarded.Sum() > 0 {
-		j.Source.CountKept(record, j.Cause, total.Discarded)
-		total.Discarded = figures.Discarded{}
+	if d.fates.kept.Sum() > 0 {
+		j.Source.CountKept(record, j.Cause, d.fates.kept)
 	}
 	if total != (figures.Fates{}) {
 		j.Source.CountFates(record, j.Cause, total)

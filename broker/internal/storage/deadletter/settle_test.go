@@ -20,16 +20,18 @@ const slowGroup = entry.GroupID(2)
 func TestAMessageStaysInItsQueueUntilAllTargetsHaveItsDeadLetter(t *testing.T) {
 	for _, targets := range [][]entry.GroupID{{2}, {1, 2}, {2, 1}, {1, 2, 1}, {3, 2}, {2, 3}} {
 		for _, stored := range []bool{true, false} {
-			t.Run(fmt.Sprint(targets, stored), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { deadLetterTo(t, targets, stored) })
-			})
+			for _, arguments := range []amqp.Table{{}, {"x-dead-letter-strategy": "at-most-once"}} {
+				t.Run(fmt.Sprint(targets, stored, arguments), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) { deadLetterTo(t, arguments, targets, stored) })
+				})
+			}
 		}
 	}
 }
 
 // deadLetterTo rejects a message whose dead letter goes to one queue for each of the targets. Then slowGroup
 // stores the dead letter, or its gateway stops.
-func deadLetterTo(t *testing.T, targets []entry.GroupID, stored bool) {
+func deadLetterTo(t *testing.T, arguments amqp.Table, targets []entry.GroupID, stored bool) {
 	slow := gateway.NewClient(gateway.Config{Group: slowGroup, Session: 7, Voters: 3})
 	slow.Remote = deadletter.Link(func(*gateway.Message) bool { return true })
 	slow.SetLeader("b2", 3)
@@ -48,7 +50,8 @@ func deadLetterTo(t *testing.T, targets []entry.GroupID, stored bool) {
 		u.declare(g, name, nil)
 		u.change(topology.AppendBind(nil, &topology.Binding{Vhost: "/", Source: "amq.fanout", Destination: name}))
 	}
-	source := u.declare(1, "source", amqp.Table{"x-dead-letter-exchange": "amq.fanout"})
+	arguments["x-dead-letter-exchange"] = "amq.fanout"
+	source := u.declare(1, "source", arguments)
 	isKept := func() bool {
 		synctest.Wait()
 		counts, err := u.gateways[1].Requests.Count(t.Context(), source)

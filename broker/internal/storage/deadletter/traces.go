@@ -13,6 +13,7 @@ type tracedRoute struct {
 	passed        []string // further exchanges
 	queues        []*topology.Queue
 	ifNone        figures.Discard // why there are no queues
+	keeps         bool            // see strategy.keeps
 }
 
 // tracedDeath is a dead message that a trace follows. Its step is reported once its fate is known.
@@ -67,7 +68,7 @@ func (d *deadLetters) reportTraced() {
 			t.step.Exchanges, t.step.Queues = t.passed, topology.VisibleNames(t.queues)
 			t.message.Exchange, t.message.RoutingKey = t.exchange, t.key
 			t.message.Report(t.step)
-		case !d.keeps:
+		case !t.keeps:
 			t.step.Kind, t.step.Detail = traces.Discarded, cause.Explanation()
 			t.message.Report(t.step)
 		}

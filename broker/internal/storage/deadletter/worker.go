@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -183,8 +182,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	if blocked := w.findQueue(ctx, j); blocked != nil || j.record == nil {
 		return blocked, nil
 	}
-	keeps := keepsDead(j.record)
-	out := &deadLetters{job: j, keeps: keeps}
+	out := &deadLetters{job: j, strategy: strategyOf(j.record)}
 	for len(j.rest) > 0 && !j.Cancelled() {
 		lookup, rest := cutRanges(j.rest, j.lookupSize())
 		messages, err := j.Source.Messages(ctx, j.Queue, lookup)
@@ -212,7 +210,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 			}
 			if awaited := w.awaited.Load(); awaited || out.size >= submitBytes {
 				w.submit(out)
-				out = &deadLetters{job: j, keeps: keeps}
+				out = &deadLetters{job: j, strategy: out.strategy}
 				if awaited {
 					w.setHandling(true)
 				}
@@ -222,12 +220,6 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 	}
 	w.submit(out)
 	return nil, nil
-}
-
-// keepsDead reports whether a queue keeps its dead messages until all their targets have them.
-func keepsDead(q *topology.Queue) bool {
-	_, _, _, hasExchange := queueargs.DeadLetterExchange(q)
-	return hasExchange && queueargs.DeadLettersAtLeastOnce(q)
 }
 
 // findQueue sets j.record, which stays nil if the job's messages are deleted, or their vhost is.

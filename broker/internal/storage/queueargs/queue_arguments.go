@@ -128,8 +128,8 @@ func DeadLetterExchange(q *topology.Queue) (exchange, key string, keyed, ok bool
 	return exchange, key, keyed, ok
 }
 
-// DeadLettersAtLeastOnce reports whether q asks to keep a dead message until all its targets have it. As in
-// RabbitMQ, the strategy counts only for a quorum queue with the overflow mode reject-publish.
+// DeadLettersAtLeastOnce reports whether q asks to keep even a dead message that has no target. As in RabbitMQ, the
+// strategy counts only for a quorum queue.
 func DeadLettersAtLeastOnce(q *topology.Queue) bool {
-	return q.Type == "quorum" && q.Argument("x-dead-letter-strategy") == "at-least-once" && q.Argument("x-overflow") == "reject-publish"
+	return q.Type == "quorum" && q.Argument("x-dead-letter-strategy") == "at-least-once"
 }

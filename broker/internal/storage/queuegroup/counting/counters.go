@@ -23,8 +23,8 @@ type Counters struct {
 	removed                                 [len(figures.Removed{})]atomic.Uint64
 	discarded                               [len(figures.Discarded{})]atomic.Uint64
 	// These fields hold the figures.Deaths. The array "deaths" counts dead messages by class (see countDeaths) and
-	// by reason. The other two concern queues with the dead-letter strategy at-least-once. "confirmed" counts the
-	// dead letters that reached a queue, and "kept" the attempts after which a dead message stayed in its own queue.
+	// by reason. "confirmed" counts the dead letters of queues with the strategy at-least-once that reached a
+	// queue, and "kept" the attempts after which a dead message stayed in its own queue.
 	deaths          [len(figures.Deaths{}.ByClass)][len(figures.Removed{})]atomic.Uint64
 	confirmed, kept atomic.Uint64
 	// StreamDamage counts how often damage was found in a stream's files, also at a mirror.

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -12,9 +11,9 @@ import (
 )
 
 // A job is a batch of dead messages that the dead-letter worker publishes. The worker may end a job and leave some
-// of the messages in their queue. Either it could not read them, or the queue has the strategy at-least-once and not
-// all target queues have taken them. The leader retries such "kept" messages. No client waits for them. Their deaths
-// are in the log, so the next leader finds them too.
+// of the messages in their queue. Either it could not read them, or not all target queues have taken them, or they have
+// no target and the queue has the strategy at-least-once. The leader retries such "kept" messages. No client waits for
+// them. Their deaths are in the log, so the next leader finds them too.
 
 // retryBatch is how many kept messages are retried at a time. Each retried message is written to the log of the
 // target's group, even if the target is still full and refuses it. Retrying all kept messages each time would flood
@@ -176,9 +175,5 @@ func (d *Tracker) forgetSettled(l *deadLetterJobs, from, to int) bool {
 // MayKeep reports whether a queue has kept messages, or unfinished jobs that may leave some.
 func (d *Tracker) MayKeep(q entry.QueueID) bool {
 	l := d.queues[q]
-	if l == nil {
-		return false
-	}
-	record := d.replica.Record(q)
-	return len(l.kept.messages) > 0 || (len(l.jobs) > 0 && record != nil && queueargs.DeadLettersAtLeastOnce(record))
+	return l != nil && (len(l.kept.messages) > 0 || len(l.jobs) > 0)
 }
