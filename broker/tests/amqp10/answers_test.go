@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
 
@@ -28,15 +30,26 @@ func TestAnAttachSaysWhetherItDelaysAndIsDurable(t *testing.T) {
 		}
 		s.expect(wire.Flow)
 	}
+	// Shovels ask for a durable source that ends with its session.
 	for address, want := range map[string]uint32{"/queues/q": 2, "/topic/k": 0, "/exchange/amq.direct/k": 0} {
 		s := c.begin(0, 100)
-		asked := wire.NewComposite(nil, wire.Source).Text(address).Uint(2).Symbol("never").End()
+		asked := wire.NewComposite(nil, wire.Source).Text(address).Uint(2).End()
 		s.write(s.frame(wire.Attach).Text("link").Uint(0).Bool(true).Null(2).Encoded(asked).EndFrame())
 		var answer wire.Fields
 		s.expect(wire.Attach)[source].Composite(&answer)
 		if got := answer[durable].Or(9); got != want {
 			t.Errorf("%s has the durability %d, want %d", address, got, want)
 		}
+	}
+}
+
+func TestADurableSubscriptionToAnExchangeIsRefused(t *testing.T) {
+	_, _, c := start(t)
+	for _, options := range []azure.ReceiverOptions{{SourceExpiryPolicy: azure.ExpiryPolicyNever}, {SourceExpiryTimeout: 60}} {
+		options.SourceDurability = azure.DurabilityUnsettledState
+		_, err := c.NewReceiver(c.context(), "/topic/k", &options)
+		testsupport.ExpectText(t, "the refusal", fmt.Sprint(err), "bind a durable queue")
+		c.receiver("/queues/q", options)
 	}
 }
 

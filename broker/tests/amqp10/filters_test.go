@@ -1,14 +1,18 @@
 package amqp10
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
 	"testing"
 
+	azure "github.com/Azure/go-amqp"
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
 
@@ -85,16 +89,19 @@ func TestStreamFiltersWithoutADescriptorApply(t *testing.T) {
 	s.expectMessage("is ")
 }
 
-func TestAFilterThatDoesNotApplyIsLeftOutAndLogged(t *testing.T) {
-	var log logText
-	b, old, _ := start(t, log.use)
-	old.Declare("s", stream)
-	selector := wire.AppendString(wire.AppendSymbol([]byte{0}, "apache.org:selector-filter:string"), "a = 1")
-	s := dialRaw(t, b).begin(0, wide)
-	for key, address := range map[string]string{"of-stream": "/queues/s", "of-queue": "/queues/q", "of-topic": "/topic/t"} {
-		if _, applied := s.filtered(address, map[string][]byte{key: selector}); applied.Kind != wire.Null {
-			t.Errorf("%s: the answer has filters, want none", address)
+func TestOnlyAStreamTakesAFilterThatSelectsMessages(t *testing.T) {
+	_, old, c := start(t)
+	old.PublishConfirmed("q", bt.Texts("one")...)
+	for _, filter := range []azure.LinkFilter{azure.NewSelectorFilter("a = 1"), azure.NewLinkFilter("sql", 0x120, "a = 1")} {
+		for _, address := range []string{"/queues/q", "/topic/t", ""} {
+			_, err := c.NewReceiver(c.context(), address, &azure.ReceiverOptions{DynamicAddress: address == "", Filters: []azure.LinkFilter{filter}})
+			testsupport.ExpectText(t, "the refusal of "+address, fmt.Sprint(err), "only a stream")
 		}
-		log.expect(t, key)
 	}
+	harmless := []azure.LinkFilter{azure.NewSelectorFilter(""), azure.NewLinkFilter("rabbitmq:stream-offset-spec", 0, "next")}
+	r := c.receiver("/queues/q", azure.ReceiverOptions{Filters: harmless})
+	if offset := r.LinkSourceFilterValue("rabbitmq:stream-offset-spec"); offset != nil {
+		t.Errorf("a queue's answer has the offset %v, want none", offset)
+	}
+	c.expectBodies(r, "one")
 }

@@ -2,6 +2,7 @@ package amqp10
 
 import (
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/testcert"
 	wire "github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -91,14 +93,20 @@ func TestTheAnswerListsTheFiltersThatApply(t *testing.T) {
 		{"properties", 0x173, map[azure.Symbol]any{"subject": "&p:th"}, true, "three"},
 		{"application", 0x174, map[string]any{"n": 2}, true, "two"},
 		{"sql", 0x120, "n % 2 = 0", true, "two"},
-		{"invalid", 0x120, "n %", false, "one"},
-		{"unknown", 0x999, "n", false, "one"},
+		{"invalid", 0x120, "n %", false, ""},
+		{"unknown", 0x999, "n", false, ""},
+		{"rabbitmq:stream-filtre", 0, "three", false, ""},
 	} {
 		r := c.receiver("/queues/s", azure.ReceiverOptions{Filters: []azure.LinkFilter{from, azure.NewLinkFilter(f.name, f.code, f.value)}})
 		if got := r.LinkSourceFilterValue(f.name); (got != nil) != f.applies {
 			t.Errorf("%s: the answer has %v, want the filter there: %t", f.name, got, f.applies)
 		}
-		c.expectBodies(r, f.first)
+		if f.applies {
+			c.expectBodies(r, f.first)
+			continue
+		}
+		_, err := r.Receive(c.context(), nil)
+		testsupport.ExpectText(t, "the end of the link", fmt.Sprint(err), "the filter \""+f.name)
 	}
 }
 

@@ -74,6 +74,8 @@ const (
 const (
 	terminusAddress        = 0
 	terminusDurable        = 1
+	terminusExpiryPolicy   = 2
+	terminusTimeout        = 3
 	terminusDynamic        = 4
 	sourceDistributionMode = 6
 	sourceFilter           = 7

@@ -15,18 +15,12 @@ import (
 // maxSelectors bounds the filters by properties and by SQL of one link.
 const maxSelectors = 8
 
-// maxLoggedFilters bounds the warnings about one link's filters.
-const maxLoggedFilters = 8
-
-// The reasons for which a well-formed filter does not apply.
-var (
-	errUnknownFilter = errors.New("the broker doesn't know this filter")
-	errNoStream      = errors.New("only streams have filters")
-)
+// offsetFilter says where a stream's reader begins.
+const offsetFilter = "rabbitmq:stream-offset-spec"
 
 // streamArguments maps the names of RabbitMQ's filters to the arguments of a stream's consumer.
 var streamArguments = map[string]string{
-	"rabbitmq:stream-offset-spec":      "x-stream-offset",
+	offsetFilter:                       "x-stream-offset",
 	"rabbitmq:stream-filter":           "x-stream-filter",
 	"rabbitmq:stream-match-unfiltered": "x-stream-match-unfiltered",
 }
@@ -37,21 +31,33 @@ type streamFilters struct {
 	selectors []selector.Selector
 }
 
-// add adds a filter, or returns why it does not apply. The key names a filter that has no descriptor.
+// partsOf returns a filter's descriptor and its value. The key names a filter that has no descriptor.
 // Section 3.5.8 demands one, but RabbitMQ accepts its own filters without, and its JavaScript client sends them so.
-func (f *streamFilters) add(key, filter amqp10.Value) error {
-	name, value := key, filter
-	if filter.Kind == amqp10.Described {
-		parts := filter.Elements()
-		name, value = parts.Next(), parts.Next()
+func partsOf(key, filter amqp10.Value) (name, value amqp10.Value) {
+	if filter.Kind != amqp10.Described {
+		return key, filter
 	}
+	parts := filter.Elements()
+	return parts.Next(), parts.Next()
+}
+
+// isBlank reports whether a filter asks for nothing, as an empty selector of JMS does.
+func isBlank(key, filter amqp10.Value) bool {
+	name, value := partsOf(key, filter)
+	_, isStreamArgument := streamArguments[string(name.Bytes)]
+	return filter.Kind == amqp10.Null || (!isStreamArgument && value.Kind == amqp10.String && len(value.Bytes) == 0)
+}
+
+// add adds a filter, or returns why it does not apply.
+func (f *streamFilters) add(key, filter amqp10.Value) error {
+	name, value := partsOf(key, filter)
 	if argument, known := streamArguments[string(name.Bytes)]; known {
 		return f.setArgument(argument, value)
 	}
 	s, known, err := selector.Parse(filter)
 	switch {
 	case !known:
-		return errUnknownFilter
+		return errors.New("the broker doesn't know it")
 	case err != nil:
 		return err
 	case len(f.selectors) == maxSelectors:
@@ -68,49 +74,51 @@ func (f *streamFilters) setArgument(name string, value amqp10.Value) error {
 		field = time.UnixMilli(value.Int())
 	}
 	if field == nil {
-		return errors.New("the filter has no usable value")
+		return errors.New("it has no usable value")
 	}
 	f.arguments[name] = field
 	return nil
 }
 
-// applyFilters gives a stream's consumer the filters of a source. It returns the map of those that apply, or nil.
-func (l *link) applyFilters(filters amqp10.Value, spec *messaging.ConsumerSpec) []byte {
+// applyFilters gives a stream's consumer the filters of a source. It returns the map of those that apply, or nil,
+// and an error if one of them is unknown or invalid.
+func applyFilters(filters amqp10.Value, spec *messaging.ConsumerSpec) (applied []byte, refusal error) {
 	f := streamFilters{arguments: spec.Arguments}
-	applied := l.chooseFilters(filters, f.add)
-	if f.selectors != nil {
-		spec.Selects = allOf(f.selectors)
-	}
-	return applied
-}
-
-// ignoreFilters logs the filters of a source that is no stream.
-func (l *link) ignoreFilters(filters amqp10.Value) {
-	l.chooseFilters(filters, func(_, _ amqp10.Value) error { return errNoStream })
-}
-
-// chooseFilters returns the map of the filters that the function accepts, or nil. A client finds out from that
-// map that a filter is unknown or invalid (section 3.5.3). Few clients look, so the other filters are logged.
-func (l *link) chooseFilters(filters amqp10.Value, apply func(key, filter amqp10.Value) error) []byte {
 	applied, start := amqp10.BeginCompound(nil)
-	keys, ignored := 0, 0
+	keys := 0
 	for r := filters.Elements(); filters.Kind == amqp10.Map && r.More(); {
 		key, encodedKey := r.NextEncoded()
 		filter, encoded := r.NextEncoded()
-		err := apply(key, filter)
-		switch {
-		case err == nil:
-			applied = append(append(applied, encodedKey...), encoded...)
-			keys++
-		case ignored < maxLoggedFilters:
-			l.conn.Log.Warn("a filter does not apply", "link", l.name, "filter", fmt.Sprintf("%.100s", key.Bytes), "err", err)
-			ignored++
+		if isBlank(key, filter) {
+			continue
 		}
+		if err := f.add(key, filter); err != nil {
+			refusal = faultf(ofLink, "invalid-field", "the filter %.100q does not apply: %v", key.Bytes, err)
+			break
+		}
+		applied = append(append(applied, encodedKey...), encoded...)
+		keys++
+	}
+	if f.selectors != nil {
+		spec.Selects = allOf(f.selectors)
 	}
 	if keys == 0 {
-		return nil
+		return nil, refusal
 	}
-	return amqp10.EndMap(applied, start, keys)
+	return amqp10.EndMap(applied, start, keys), refusal
+}
+
+// refuseFilters returns an error if a source that is no stream has a filter that selects messages. It lets an offset
+// pass: the answer leaves it out, which tells a shovel that it reads no stream.
+func refuseFilters(filters amqp10.Value) error {
+	for r := filters.Elements(); filters.Kind == amqp10.Map && r.More(); {
+		key, filter := r.Next(), r.Next()
+		if name, _ := partsOf(key, filter); string(name.Bytes) != offsetFilter && !isBlank(key, filter) {
+			return faultf(ofLink, "not-implemented",
+				"only a stream has filters: this link would also take the messages that the filter %.100q excludes", key.Bytes)
+		}
+	}
+	return nil
 }
 
 func allOf(selectors []selector.Selector) func(stored []byte) bool {

@@ -69,20 +69,23 @@ func (s *session) attach(ctx context.Context, f *amqp10.Fields) (*link, error) {
 	}
 	s.links[l.handle] = l
 	// The client's fields alias the input, which stays unchanged while the reader waits for a request.
-	source, target := f[attachSource].Encoded(), f[attachTarget].Encoded()
+	var source, target []byte
 	err := l.openChannel()
 	switch {
 	case err != nil:
 	case l.consumes:
 		source, err = l.attachSource(ctx, f)
+		target = f[attachTarget].Encoded()
 		mode = modeUnsettled
 		if l.presettled {
 			mode = modeSettled
 		}
 	default:
+		source = f[attachSource].Encoded()
 		target, err = l.attachTarget(ctx, f)
 	}
-	if err != nil { // Some clients see a refusal only if both ends are missing.
+	showsFilters := l.consumes && source != nil // See describeSource.
+	if err != nil && !showsFilters {            // Some clients see a refusal only if both ends are missing.
 		source, target = nil, nil
 	}
 	s.conn.sendFrame(l.encodeAttach(name, uint8(mode), source, target))

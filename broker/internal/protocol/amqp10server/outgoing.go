@@ -27,7 +27,8 @@ type outgoing struct {
 	wasStopped bool         // other output has come within that body
 }
 
-// attachSource attaches a link on which the client receives. It returns the source for the answer.
+// attachSource attaches a link on which the client receives. It returns the source for the answer, which after an error
+// is nil, except as describeSource says.
 func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer []byte, err error) {
 	var source amqp10.Fields
 	attach[attachSource].Composite(&source)
@@ -46,24 +47,19 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		l.manages = true
 		l.presettled = true
 		return attach[attachSource].Encoded(), nil
-	case dynamic && source[sourceCapabilities].Has(volatileQueue):
-		l.ignoreFilters(source[sourceFilter])
-		spec.Queue = "amq.rabbitmq.reply-to"
 	case dynamic:
-		l.ignoreFilters(source[sourceFilter])
-		err = l.declareOwn(ctx, l.dynamicPrefix())
-		spec.Queue = l.own
-		answer = dynamicTerminus(amqp10.Source, l.own, temporaryQueue)
+		spec.Queue, answer, err = l.makeSource(ctx, &source)
 	default:
 		spec.Queue, declares, err = l.findSource(ctx, &source)
 		if err == nil {
 			answer, err = l.describeSource(&source, &spec)
 		}
 	}
-	l.acks = !spec.NoAck
-	if err == nil {
-		err = l.consume(ctx, spec)
+	if err != nil {
+		return answer, err
 	}
+	l.acks = !spec.NoAck
+	err = l.consume(ctx, spec)
 	// A queue in a failed broker's memory exists until the cluster gives it up, and the consume waits for that.
 	if declares && hasCode(err, amqp.CodeNotFound) {
 		err = l.declareMissing(ctx, spec.Queue, &source)
@@ -88,6 +84,20 @@ func (l *link) consume(ctx context.Context, spec messaging.ConsumerSpec) error {
 	return l.finish(l.Consume(ctx, spec, func(string) {}))
 }
 
+// makeSource returns the queue of a dynamic source. The answer is nil for direct replies, which have no address yet.
+func (l *link) makeSource(ctx context.Context, source *amqp10.Fields) (queue string, answer []byte, err error) {
+	if err := refuseFilters(source[sourceFilter]); err != nil {
+		return "", nil, err
+	}
+	if source[sourceCapabilities].Has(volatileQueue) {
+		return "amq.rabbitmq.reply-to", nil, nil
+	}
+	if err := l.declareOwn(ctx, l.dynamicPrefix()); err != nil {
+		return "", nil, err
+	}
+	return l.own, dynamicTerminus(amqp10.Source, l.own, temporaryQueue), nil
+}
+
 // findSource returns the queue of a source, and whether its address declares a missing queue. For an exchange, it
 // binds a queue of the link's own.
 func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue string, declares bool, err error) {
@@ -101,6 +111,9 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 		return string(a.key), false, nil
 	case len(a.exchange) == 0 || bytes.HasPrefix(source[terminusAddress].Bytes, []byte("/exchanges/")):
 		return "", false, faultf(ofLink, "invalid-field", "bad source %.200q: want /queues/QUEUE", source[terminusAddress].Bytes)
+	case outlastsItsLink(source):
+		return "", false, faultf(ofLink, "not-implemented",
+			"a subscription to an exchange ends with its link: bind a durable queue, and use /queues/QUEUE")
 	}
 	b := topology.Binding{Vhost: l.conn.vhost, Source: string(a.exchange), RoutingKey: string(a.key)}
 	if err := l.conn.Access().MayBind(b.Source, b.RoutingKey); err != nil {
@@ -109,28 +122,36 @@ func (l *link) findSource(ctx context.Context, source *amqp10.Fields) (queue str
 	if err := l.declareOwn(ctx, ""); err != nil {
 		return "", false, err
 	}
-	if source[terminusDurable].Or(0) > 0 {
-		l.conn.Log.Warn("a subscription to an exchange is not durable, and ends with its link: bind a durable queue, and use /queues/QUEUE",
-			"link", l.name, "address", string(source[terminusAddress].Bytes))
-	}
 	b.Destination = l.own
 	return l.own, false, l.finish(l.Declarer.Bind(ctx, b, func() {}))
 }
 
+// outlastsItsLink reports whether a source should collect messages while its client is away. Durability alone doesn't
+// say so: shovels ask for it by default, with a source that expires with its session.
+func outlastsItsLink(source *amqp10.Fields) bool {
+	lasts := string(source[terminusExpiryPolicy].Bytes) == "never" || source[terminusTimeout].Or(0) > 0
+	return lasts && source[terminusDurable].Or(0) > 0
+}
+
 // describeSource gives a stream's consumer its filters. It returns the source with the filters that apply.
-func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) ([]byte, error) {
+//
+// It returns that source also with the error for a stream's bad filter. Section 3.5.3 lets a client compare the
+// filters of the answer with its own, and RabbitMQ's Java client reports that difference. The detach tells the others.
+func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpec) (answer []byte, err error) {
 	var applied []byte
 	mode := "move"
 	switch _, notStream := l.FindStream(spec.Queue, users.Read); {
 	case notStream == nil:
 		mode = "copy"
-		applied = l.applyFilters(source[sourceFilter], spec)
+		applied, err = applyFilters(source[sourceFilter], spec)
 		spec.NoAck = true // An outcome changes nothing in a stream, and unsettled deliveries would have no bound.
 	case l.browses(source) && l.conn.Catalog().HasQueue(spec.Queue):
 		return nil, faultf(ofLink, "not-implemented",
 			"only a stream has the distribution mode copy: this link would remove the queue's messages")
 	default:
-		l.ignoreFilters(source[sourceFilter])
+		if err := refuseFilters(source[sourceFilter]); err != nil {
+			return nil, err
+		}
 	}
 	released := amqp10.NewComposite(nil, amqp10.Released).End()
 	b := amqp10.NewComposite(nil, amqp10.Source).Text(string(source[terminusAddress].Bytes))
@@ -140,7 +161,7 @@ func (l *link) describeSource(source *amqp10.Fields, spec *messaging.ConsumerSpe
 		b = b.Uint(0).Symbol("link-detach").Null(3) // durable, expiry-policy
 	}
 	b = b.Symbol(mode).Encoded(applied).Encoded(released) // distribution-mode, filter, default-outcome
-	return b.Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), nil
+	return b.Symbols("amqp:accepted:list", "amqp:rejected:list", "amqp:released:list", "amqp:modified:list").End(), err
 }
 
 // browses reports whether a link asks to leave a queue's messages to other consumers. A client of JMS asks for

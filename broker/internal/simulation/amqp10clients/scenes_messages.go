@@ -128,24 +128,24 @@ func (t *tour) filterStream() {
 			data(colour))
 	}
 	for _, c := range []struct {
-		filter  described
-		applies bool
-		want    []string
+		filter described
+		want   []string
 	}{
-		{filter("amqp:properties-filter", symbols{"subject": "&p:gre"}), true, []string{"green", "grey"}},
-		{filter("amqp:application-properties-filter", object{"size": 2}), true, []string{"grey"}},
-		{filter("amqp:sql-filter", "size < 2 AND p.subject LIKE '%e%'"), true, []string{"red", "green"}},
-		{filter("rabbitmq:stream-filter", "green"), true, []string{"green"}},
-		{filter("amqp:sql-filter", "size <"), false, []string{"red", "green", "grey"}},
-		{filter("example:unknown", 1), false, []string{"red", "green", "grey"}},
+		{filter("amqp:properties-filter", symbols{"subject": "&p:gre"}), []string{"green", "grey"}},
+		{filter("amqp:application-properties-filter", object{"size": 2}), []string{"grey"}},
+		{filter("amqp:sql-filter", "size < 2 AND p.subject LIKE '%e%'"), []string{"red", "green"}},
+		{filter("rabbitmq:stream-filter", "green"), []string{"green"}},
 	} {
 		l := t.receiver(streamSource(stream, symbols{offsetFilter: "first", "chosen": c.filter}), nil)
-		t.expect("the filter's presence in the answer", l.terminus[sourceFilter].Lookup("chosen").Kind != wire.Null, c.applies)
+		t.expect("the filter's presence in the answer", l.terminus[sourceFilter].Lookup("chosen").Kind != wire.Null, true)
 		for _, body := range c.want {
 			t.gets(l, body)
 		}
 		t.drains(l)
 		l.detach()
+	}
+	for _, bad := range []described{filter("amqp:sql-filter", "size <"), filter("example:unknown", 1)} {
+		t.refuses(wire.Detach, "invalid-field", func() { t.receiver(streamSource(stream, symbols{"chosen": bad}), nil) })
 	}
 	t.refuses(wire.Detach, "precondition-failed", func() { t.receiver(streamSource(stream, symbols{offsetFilter: "never"}), nil) })
 }
