@@ -232,3 +232,34 @@ func TestACutNamesAStoppedShovelWhichThenWarns(t *testing.T) {
 		t.Errorf("got %s, want the gap from 2 to 4", got)
 	}
 }
+
+func TestAShovelOverAMQP10SkipsNothingOfItsStream(t *testing.T) {
+	t.Parallel()
+	r := &streamRig{source: newShovelRig(t), data: t.TempDir()}
+	r.source.Declare("log", asStream)
+	r.start(t)
+	r.put(`"src-protocol":"amqp10","src-uri":%q,"src-address":"/queues/log","dest-queue":"out"`, r.source.uri())
+	r.await(apitypes.LinkRunning, "")
+
+	r.whileStopped(t, func() { r.publish("a b") }) // No delivery has told an offset yet.
+	r.awaitPassed(2)
+	r.whileStopped(t, func() { r.publish("c d") })
+	r.awaitPassed(2)
+	r.ExpectQueue("out", "a b c d")
+
+	r.whileStopped(t, func() {
+		bt.ValueOf[int](t)(r.source.QueueDelete("log", false, false, false))
+		r.source.Declare("log", asStream)
+		r.publish("e f g h i")
+	})
+	r.awaitPassed(5)
+	r.ExpectQueue("out", "e f g h i")
+
+	r.whileStopped(t, func() {
+		bt.ValueOf[int](t)(r.source.QueueDelete("log", false, false, false))
+		r.source.Declare("log", nil)
+		r.publish("j")
+	})
+	r.awaitPassed(1)
+	r.ExpectQueue("out", "j")
+}

@@ -60,6 +60,8 @@ func TestPoliciesSpareTheTemporaryQueueOfAShovel(t *testing.T) {
 	b := start(t)
 	b.put("policies/%2f/all", `{"pattern":".*","definition":{"max-length":2}}`)
 	b.amqp().Declare("out", nil)
+	// Without the right to declare a queue of its own name, a shovel uses a temporary one.
+	b.put("permissions/%2f/guest", `{"configure":"^(amq.gen|out)","write":".*","read":".*"}`)
 	b.put("parameters/shovel/%2f/s", `{"value":{"src-uri":"amqp://","src-exchange":"amq.topic","src-exchange-key":"#","dest-uri":"amqp://","dest-queue":"out"}}`)
 	b.expectPolicyOnlyOn("out")
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/federation"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/link"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -21,12 +21,20 @@ const (
 // cleanUpAfter starts the Spec.CleanUp of a runner that has ended, if its link was removed or changed.
 // A link that only restarts, or moves to another broker, keeps what it has declared.
 func (e *Engine) cleanUpAfter(ctx context.Context, r *runner, v *view) {
-	if r.CleanUp == nil || v == nil {
-		return
-	}
-	if now := v.byID[r.ID]; now == nil || now.Settings != r.Settings {
+	if r.CleanUp != nil && v != nil && v.outdates(r.planned) {
 		e.cleanUps.Go(func() { e.cleanUp(ctx, r) })
 	}
+}
+
+// cleanUpAsLeader starts the clean-ups that link.Spec.HasOwnQueue asks of the topology's leader, for the links that
+// have changed since its last call.
+func (e *Engine) cleanUpAsLeader(ctx context.Context, v *view) {
+	for _, p := range e.lastLinks {
+		if p.HasOwnQueue && v.outdates(p) && e.mu.runners[p.ID] == nil && e.host.Replica.LeadingTerm() != 0 {
+			e.cleanUpAfter(ctx, newRunner(p, 0, &e.config), v)
+		}
+	}
+	e.lastLinks = v.links
 }
 
 func (e *Engine) cleanUp(ctx context.Context, r *runner) {
@@ -45,12 +53,12 @@ func (e *Engine) cleanUp(ctx context.Context, r *runner) {
 		if err == nil {
 			return
 		}
-		if errors.Is(err, federation.ErrLockRefused) && !hasWarned {
+		if errors.Is(err, pumps.ErrLockRefused) && r.IsFederation() && !hasWarned {
 			hasWarned = true
 			r.logger.Warn("a removed or changed link can't clean up its queue at the upstream; give its user there all permissions for names that begin with 'federation: '", "err", err)
 		}
 		if time.Now().After(end) || base.Sleep(ctx, pause) != nil {
-			if r.IsFederation() {
+			if r.IsFederation() || r.HasOwnQueue {
 				r.logger.Warn("a removed or changed link may have left a queue at its upstream; move the messages that you need, and then delete it", "err", err)
 			}
 			return

@@ -64,6 +64,8 @@ type Engine struct {
 	// The engine's goroutine owns these fields. After that goroutine has ended, HandOver owns them.
 	lease  lease
 	leader leader
+	// lastLinks holds the links that cleanUpAsLeader has last seen.
+	lastLinks []*planned
 	// graceEnds is when startGrace ends. It is zero once the broker has served clients.
 	graceEnds time.Time
 	// released maps a link to the number of an assignment that this broker has asked to delete. Such a
@@ -154,6 +156,7 @@ func discardSignal(c <-chan struct{}) {
 // do until the topology changes.
 func (e *Engine) round(ctx context.Context) (busy bool) {
 	v, serves := e.views.current(), e.host.Serves()
+	e.cleanUpAsLeader(ctx, v)
 	if len(v.wanted)+len(v.assigned)+len(e.mu.runners)+len(v.staticUpdates) == 0 && !slices.Contains(v.withdrawn, e.config.Name) {
 		e.lease.drop()
 		return false

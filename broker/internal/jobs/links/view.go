@@ -51,6 +51,12 @@ type view struct {
 	staticUpdates []byte
 }
 
+// outdates reports whether a link of an earlier view was removed or changed.
+func (v *view) outdates(p *planned) bool {
+	now := v.byID[p.ID]
+	return now == nil || now.Settings != p.Settings
+}
+
 // viewCache builds views. It plans again only after a definition has changed.
 type viewCache struct {
 	metadata link.Metadata

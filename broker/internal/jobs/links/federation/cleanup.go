@@ -65,8 +65,8 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *link.Attemp
 	} else if err != nil {
 		return from.Explain(err)
 	}
-	// The lock must come before the look at the topology: see lock.go.
-	if err := lockForCleanUp(from, queue); err != nil {
+	// The lock must come before the look at the topology: see lock.go in package pumps.
+	if err := pumps.LockForCleanUp(from, queue); err != nil {
 		return err
 	}
 	if err := a.Config.Watcher.CatchUp(ctx); err != nil {

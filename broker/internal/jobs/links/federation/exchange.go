@@ -52,7 +52,7 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *link.Attempt, i
 	b := &binder{link: l, attempt: a, end: from, kind: internalKind, queue: l.upstreamQueue(from.Vhost)}
 	pump := l.exchangePump(a, from, to, b.queue)
 	defer func() { pump.To.Close() }()
-	if err := awaitCleanUp(ctx, from, b.queue); err != nil {
+	if err := pumps.AwaitCleanUp(ctx, from, b.queue); err != nil {
 		return pumps.AtSource(from.Explain(err))
 	}
 	if err := l.checkNamesake(from, b.queue); err != nil {

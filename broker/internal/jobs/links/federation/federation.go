@@ -21,7 +21,7 @@ import (
 
 // purposeArgument marks the queues and exchanges that a link declares for its own use. A policy never
 // federates these helpers. Otherwise two clusters would federate each other's helpers without end.
-const purposeArgument = "x-internal-purpose"
+const purposeArgument = pumps.PurposeArgument
 
 // renameAdvice is the last part of the errors which report that two clusters have the same name.
 const renameAdvice = "Choose a name such as east, and run this on a broker of this cluster: mirrormq rabbitmqctl set_cluster_name east"

@@ -54,6 +54,9 @@ type Spec struct {
 	// CleanUp, if not nil, is called on the link's broker after the link was removed or its Settings have
 	// changed. The changed link may already run. After an error the engine calls CleanUp again.
 	CleanUp func(ctx context.Context, a *Attempt) error
+	// HasOwnQueue says that a shovel's CleanUp deletes a queue that would go on filling. The topology's leader then calls
+	// it too, because the shovel may be stopped, or its broker down.
+	HasOwnQueue bool
 }
 
 // Metadata is this broker's replica of the topology. metadata.Store implements it.

@@ -140,7 +140,8 @@ func (e *end10) Disconnect() {
 // The receiver issues credit explicitly, so that the broker sends no more than the pump's limit.
 type receiver struct {
 	*end10
-	link      *amqp10.Receiver
+	address   string
+	link      *amqp10.Receiver // nil before the first consumer
 	pump      *Pump
 	pause     context.CancelFunc // ends the current consumer; nil while there is none
 	credit    credit
@@ -154,18 +155,42 @@ type receiver struct {
 	restOfCredit int    // the credit that the end of a trial adds
 }
 
-func (e *end10) OpenReceiver(ctx context.Context, address string, p *Pump) (*receiver, error) {
-	link, err := e.session.NewReceiver(ctx, address, &amqp10.ReceiverOptions{
-		Name: p.ConsumerTag, Credit: -1, SourceDurability: amqp10.DurabilityUnsettledState,
-		RequestedSenderSettleMode: amqp10.SenderSettleModeUnsettled.Ptr(),
-	})
-	r := &receiver{end10: e, link: link, pump: p}
-	r.credit.issue = link.IssueCredit
+// Receiver returns a source. It attaches its link when the pump begins, and so after the pump has got its cursor.
+func (e *end10) Receiver(address string, p *Pump) *receiver {
+	r := &receiver{end10: e, address: address, pump: p}
 	r.unsettled.byTag = map[uint64]*amqp10.Message{}
-	return r, e.fail(err)
+	return r
+}
+
+func (r *receiver) attach() (err error) {
+	options := &amqp10.ReceiverOptions{
+		Name: r.pump.ConsumerTag, Credit: -1, SourceDurability: amqp10.DurabilityUnsettledState,
+		RequestedSenderSettleMode: amqp10.SenderSettleModeUnsettled.Ptr(),
+	}
+	cursor := r.pump.Cursor
+	if cursor != nil {
+		options.Filters = filtersFrom(cursor.Start)
+	}
+	if r.link, err = r.session.NewReceiver(context.Background(), r.address, options); err != nil {
+		return r.fail(err)
+	}
+	r.credit.issue = r.link.IssueCredit
+	switch {
+	case cursor == nil:
+	case takesOffset(r.link):
+		cursor.recognize()
+	case cursor.Start != nil:
+		return ErrNoStream
+	}
+	return nil
 }
 
 func (r *receiver) consume(prefetch int, trial bool) (<-chan *message, error) {
+	if r.link == nil {
+		if err := r.attach(); err != nil {
+			return nil, err
+		}
+	}
 	r.unsettled.Lock()
 	kept := len(r.unsettled.byTag)
 	r.unsettled.Unlock()
@@ -210,11 +235,12 @@ func (r *receiver) admit(received *amqp10.Message) *message {
 	r.unsettled.byTag[r.lastTag] = received
 	r.unsettled.Unlock()
 	m := guardMessage(r.attempt, r.lastTag, func() *message {
-		d, err := deliveryOf(received)
+		d, err := deliveryWithOffset(received)
+		d.DeliveryTag = r.lastTag
+		r.pump.Cursor.delivered(&d) // A message that is set aside must hold the position back.
 		if err != nil {
 			return &message{tag: r.lastTag, unfit: "a message of AMQP 1.0 can't be converted: " + err.Error()}
 		}
-		d.DeliveryTag = r.lastTag
 		return r.pump.admit(&d, new(once))
 	})
 	m.original = received
@@ -247,6 +273,7 @@ func (r *receiver) release(m *message) { m.releaseAt(r.socket) }
 func (r *receiver) isFull() bool       { return r.socket.isFull() }
 
 func (r *receiver) ack(acks []ack) error {
+	r.pump.Cursor.acked(acks)
 	var accepted []*amqp10.Message
 	r.unsettled.Lock()
 	for _, a := range acks {

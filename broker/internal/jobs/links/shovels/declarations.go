@@ -147,9 +147,9 @@ func (e *shovelEnd) ownDeclaration() (own *declaration) {
 	return own
 }
 
-// isTemporary reports whether a source's queue only collects messages while the shovel runs. That holds if the
+// isSubscription reports whether a source's queue exists only to collect messages for the shovel. That holds if the
 // source is an exchange, or if the shovel declares the queue as server-named, exclusive or auto-delete.
-func (e *shovelEnd) isTemporary() bool {
+func (e *shovelEnd) isSubscription() bool {
 	d := e.ownDeclaration()
 	return e.exchange != nil || (d != nil && (d.queue == "" || d.exclusive || d.autoDelete))
 }

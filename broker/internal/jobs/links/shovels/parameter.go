@@ -175,7 +175,7 @@ func (s *shovel) parseReconnectDelay(k *linkkeys.Reader) {
 func (s *shovel) parseSource(k *linkkeys.Reader) {
 	if s.from.protocol != protocol10 {
 		s.consumerArgs = k.Table("src-consumer-args")
-		if s.from.queue == "" && !s.from.isTemporary() {
+		if s.from.queue == "" && !s.from.isSubscription() {
 			k.Fail("Must specify 'src-exchange' or 'src-queue'")
 		}
 	}

@@ -1,6 +1,7 @@
 package shovels
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -127,6 +128,12 @@ func (s *shovel) streamAt(from *pumps.End) string {
 	return streamPrefix(from.Vhost, s.from.queue) + fmt.Sprint(s.consumerArgs[pumps.StreamOffset])
 }
 
+// streamOver10 is like streamAt, for a source of AMQP 1.0.
+func (s *shovel) streamOver10() string {
+	uri, _ := pumps.ParseURI(s.from.uris[0]) // The definition is valid.
+	return streamPrefix(uri.Vhost, s.from.address) + protocol10
+}
+
 // lastPosition returns the position that earlier attempts have left, on any broker. It may be of another stream.
 func (s *shovelRun) lastPosition(a *link.Attempt) position {
 	p := s.position
@@ -142,8 +149,10 @@ func (s *shovelRun) lastPosition(a *link.Attempt) position {
 type bookmark struct {
 	run     *shovelRun
 	attempt *link.Attempt
-	from    *pumps.End
-	stream  string // the vhost, the stream and the x-stream-offset, as in position.Stream
+	from    *pumps.End // nil for a source of AMQP 1.0
+	// readAt returns the stream's first message from an offset on, or nil if the source sends none in time.
+	readAt func(ctx context.Context, offset int64, patience time.Duration) (*amqp091.Delivery, error)
+	stream string // the vhost, the stream and the x-stream-offset, as in position.Stream
 	// isStream is set if the source is known to be a stream. AMQP has no way to ask for a queue's type.
 	isStream bool
 	cursor   *pumps.StreamCursor // follows the offsets that the pump receives and acks
@@ -155,8 +164,20 @@ type bookmark struct {
 	initial position
 }
 
+// source10 is what a bookmark needs of a source of AMQP 1.0.
+type source10 interface {
+	MayHaveStreams() bool
+	Peek(ctx context.Context, offset int64, patience time.Duration) (*amqp091.Delivery, error)
+}
+
 // newBookmark returns nil if the source is certainly no stream. The argument "from" is nil for a source of AMQP 1.0.
-func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
+func (s *shovelRun) newBookmark(a *link.Attempt, source pumps.Source, from *pumps.End) *bookmark {
+	if r, is10 := source.(source10); is10 && r.MayHaveStreams() {
+		// The answer to the attach tells whether it is a stream. The cursor then calls markStart.
+		b := &bookmark{run: s, attempt: a, readAt: r.Peek, stream: s.streamOver10()}
+		b.cursor = &pumps.StreamCursor{Moved: make(chan struct{}, 1), OnStream: b.markStart}
+		return b
+	}
 	if from == nil || s.from.queue == "" {
 		return nil
 	}
@@ -170,7 +191,7 @@ func (s *shovelRun) newBookmark(a *link.Attempt, from *pumps.End) *bookmark {
 			return nil
 		}
 	}
-	b.stream = s.streamAt(from)
+	b.stream, b.readAt = s.streamAt(from), b.consumeAt
 	b.cursor = &pumps.StreamCursor{Moved: make(chan struct{}, 1), OnStream: b.markStart}
 	// Warn of skipped offsets only if they prove that messages were removed. A filter skips offsets too. So does a
 	// stream of RabbitMQ, which stores its consumers' positions between the messages.
@@ -209,7 +230,7 @@ func (b *bookmark) findStart(ctx context.Context) error {
 	b.initial = b.load()
 	hasPosition := b.initial != position{}
 	b.isStream = b.isStream || hasPosition
-	if !b.isStream && b.from.IsMirrorMQ() {
+	if !b.isStream && b.from != nil && b.from.IsMirrorMQ() {
 		err := b.tryOffset()
 		if err != nil && !errors.Is(err, pumps.ErrNoStream) {
 			return err
@@ -280,40 +301,49 @@ func (b *bookmark) load() position {
 // messages up to the old offset. So the message before the position must still be the same, unless retention has
 // removed it. If that message differs or doesn't come, checkOffset resets the position to the offset 0.
 func (b *bookmark) checkOffset(ctx context.Context) error {
-	ch, err := b.from.OpenChannel()
-	if err != nil {
-		return err
-	}
-	defer b.close(ch)
 	last := b.initial.Offset - 1
-	deliveries, err := b.peek(ch, last)
+	d, err := b.readAt(ctx, last, reachTimeout)
 	if err != nil {
 		return err
 	}
-	select {
-	case d, isOpen := <-deliveries:
-		if !isOpen {
-			return ch.Explain(pumps.ErrConnectionLost)
-		}
+	if d != nil {
 		offset, _ := d.Headers[pumps.StreamOffset].(int64)
-		isSame := b.initial.Before == 0 || b.initial.Before == pumps.StreamChecksum(&d)
+		isSame := b.initial.Before == 0 || b.initial.Before == pumps.StreamChecksum(d)
 		// A later offset means that retention has removed the message.
 		if offset > last || (offset == last && isSame) {
 			return nil
 		}
-	case <-time.After(reachTimeout):
-		// The silence shows that the message is missing only if the source's broker still answers. Qos tests that.
-		if err := ch.Qos(1, 0, false); err != nil {
-			return ch.Explain(err)
-		}
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 	b.attempt.Config.Logger.Warn("a shovel's stream lacks the last message that has passed, so the shovel begins at its first message",
-		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", b.run.from.queue, "offset", last)
+		"vhost", b.attempt.ID.Vhost, "name", b.attempt.ID.Name, "stream", cmp.Or(b.run.from.queue, b.run.from.address), "offset", last)
 	b.initial.Offset = 0
 	b.initial.Before = 0
 	return nil
+}
+
+// consumeAt is bookmark.readAt for AMQP 0-9-1.
+func (b *bookmark) consumeAt(ctx context.Context, offset int64, patience time.Duration) (*amqp091.Delivery, error) {
+	ch, err := b.from.OpenChannel()
+	if err != nil {
+		return nil, err
+	}
+	defer b.close(ch)
+	deliveries, err := b.peek(ch, offset)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case d, isOpen := <-deliveries:
+		if !isOpen {
+			return nil, ch.Explain(pumps.ErrConnectionLost)
+		}
+		return &d, nil
+	case <-time.After(patience):
+		// The silence shows that the message is missing only if the source's broker still answers. Qos tests that.
+		return nil, ch.Explain(ch.Qos(1, 0, false))
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 // markStart stores the time at which the shovel first reads its stream. Without that time, a failure before the
@@ -364,7 +394,7 @@ func (b *bookmark) store() {
 	defer b.mu.Unlock()
 	p := b.initial
 	if offset, before, isKnown := b.cursor.Position(); isKnown {
-		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before, Local: b.from.Local}
+		p = position{Stream: b.stream, Revision: b.run.revision, Offset: offset, Before: before, Local: b.from != nil && b.from.Local}
 	}
 	b.run.position = p
 	parameter := positionParameter(b.attempt.ID)

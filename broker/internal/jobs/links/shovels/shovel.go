@@ -33,7 +33,7 @@ func Plan(s *topology.State) (specs []link.Spec) {
 }
 
 func (s *shovel) spec(p parameters.Parameter, problem string) link.Spec {
-	return link.Spec{
+	spec := link.Spec{
 		ID:    linkstate.LinkID{Vhost: p.Vhost, Kind: apitypes.LinkShovel, Name: p.Name},
 		Owner: p.Owner, Settings: p.Value, ReconnectDelay: s.reconnectDelay, Problem: problem,
 		Describe: apitypes.Link{Static: s.static, Source: s.from.describe(), Destination: s.to.describe()},
@@ -41,6 +41,14 @@ func (s *shovel) spec(p parameters.Parameter, problem string) link.Spec {
 		Run:      s.run,
 		CleanUp:  forgetPosition,
 	}
+	if s.static {
+		spec.CleanUp = forgetStaticPosition
+	}
+	if problem == "" && s.from.exchange != nil {
+		spec.HasOwnQueue = true
+		spec.CleanUp = s.from.cleanUpOwnQueue // Such a shovel has no position.
+	}
+	return spec
 }
 
 func (e *shovelEnd) describe() apitypes.LinkEnd {
@@ -95,18 +103,13 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 		return pumps.AtDestination(err)
 	}
 	defer func() { to.Disconnect() }() // Redial, below, may replace "to".
-	isTemporary := s.from.isTemporary()
-	// A temporary source queue collects messages only while the shovel runs. So Inexact keeps the link's status from
-	// claiming exactly-once.
-	p.Inexact = isTemporary
-	// Any other queue may have a delivery limit, which failed attempts could use up. If it has one, a Cautious pump
-	// takes only one message until the destination has stored one.
-	p.Cautious = !isTemporary
+	// A queue that others have declared may have a delivery limit, which failed attempts could use up. If it has one, a
+	// Cautious pump takes only one message until the destination has stored one.
+	p.Cautious = !s.from.isSubscription()
 	// If the definition names no destination queue or exchange, each message keeps its own exchange.
 	p.OneExchange = s.to.queue != "" || s.to.exchange != nil
-	// Redial lets the pump reconnect a lost destination while the source stays connected. A shovel with a temporary
-	// queue ends its attempt instead, because that queue would meanwhile fill the source's memory.
-	if s.reconnectDelay > 0 && !isTemporary {
+	// Redial lets the pump reconnect a lost destination while the source stays connected.
+	if s.reconnectDelay > 0 {
 		p.ReconnectDelay, p.Redial = s.reconnectDelay, func(ctx context.Context) (pumps.Destination, error) {
 			next, err := s.openDestination(ctx, a, p)
 			if err == nil {
@@ -114,6 +117,9 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 			}
 			return next, err
 		}
+	}
+	if s.from.exchange == nil && s.from.isSubscription() {
+		expectTemporaryQueue(p)
 	}
 	from, closeSource, err := s.openSource(ctx, a, p)
 	if err != nil {
@@ -126,7 +132,7 @@ func (s *shovelRun) attempt(ctx context.Context, a *link.Attempt) error {
 	p.Limit = max(s.left, 0) // deleteNever is negative, and the limit 0 means none.
 	p.Rewrite = s.rewriter(a)
 	transfer := func() error { return p.Transfer(ctx, a, from, to) }
-	if b := s.newBookmark(a, p.From); b != nil { // The source may be a stream: see position.go.
+	if b := s.newBookmark(a, from, p.From); b != nil { // The source may be a stream: see position.go.
 		p.Cursor = b.cursor
 		err = b.keepDuring(ctx, transfer)
 	} else {
@@ -196,7 +202,7 @@ func (s *shovelRun) openSource(ctx context.Context, a *link.Attempt, p *pumps.Pu
 		return nil, nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Source.URI = p.From.URI })
-	if err = s.declareSource(a, p); err == nil {
+	if err = s.declareSource(ctx, a, p); err == nil {
 		from, err = p.OpenSource(a)
 	}
 	if err != nil {
@@ -226,14 +232,11 @@ func (s *shovel) openReceiver(ctx context.Context, a *link.Attempt, p *pumps.Pum
 		return nil, nil, err
 	}
 	a.Update(func(l *apitypes.Link) { l.Source.URI = end.URI })
-	if from, err = end.OpenReceiver(ctx, s.from.address, p); err != nil {
-		end.Disconnect()
-	}
-	return from, end.Disconnect, err
+	return end.Receiver(s.from.address, p), end.Disconnect, nil
 }
 
 // declareSource sets the pump's queue, and counts the queue's messages if the shovel needs the number.
-func (s *shovelRun) declareSource(a *link.Attempt, p *pumps.Pump) (err error) {
+func (s *shovelRun) declareSource(ctx context.Context, a *link.Attempt, p *pumps.Pump) (err error) {
 	lastDeclared, err := s.atSource.declare(p.From, s.from.declarations)
 	if err != nil {
 		return err
@@ -253,7 +256,7 @@ func (s *shovelRun) declareSource(a *link.Attempt, p *pumps.Pump) (err error) {
 		}
 		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
 	} else {
-		p.Queue, err = bindTemporaryQueue(p.From, *s.from.exchange, link.OrEmpty(s.from.key))
+		err = s.from.bindOwnQueue(ctx, a, p)
 		// Before each batch, the pump checks that the shovel's owner may still read a local exchange.
 		p.Check = func() error { return pumps.AtSource(p.From.CheckRead(topology.ExchangeKind, *s.from.exchange)) }
 	}
@@ -284,15 +287,6 @@ func requireStream(at *pumps.End, name string) (messages int, err error) {
 	return q.Messages, at.Explain(err)
 }
 
-// bindTemporaryQueue returns an exclusive queue that collects an exchange's messages.
-func bindTemporaryQueue(e *pumps.End, exchange, key string) (string, error) {
-	q, err := e.Channel.QueueDeclare("", false, false, true, false, nil)
-	if err == nil {
-		err = e.Channel.QueueBind(q.Name, key, exchange, false, nil)
-	}
-	return q.Name, e.Explain(err)
-}
-
 // rewriter returns the function that sets each message's destination and applies the shovel's
 // dest-* settings.
 func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoing) bool {
@@ -300,7 +294,7 @@ func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoi
 		return nil // rewriter10 changes the messages for such a destination.
 	}
 	hop := s.hop(a)
-	isTemporary := s.from.isTemporary()
+	isSubscription := s.from.isSubscription()
 	return func(_ *amqp091.Delivery, out *pumps.Outgoing) bool {
 		if s.to.queue != "" {
 			out.ToQueue(s.to.queue)
@@ -313,9 +307,8 @@ func (s *shovel) rewriter(a *link.Attempt) func(*amqp091.Delivery, *pumps.Outgoi
 			}
 		}
 		// Mandatory makes a message wait until a destination queue takes it, because a message from a lasting queue
-		// must not be lost. With a temporary source, such as an exchange, it is normal that nobody has subscribed to
-		// a message.
-		out.Mandatory = !isTemporary
+		// must not be lost. If the shovel only listens to an exchange, it is normal that nobody wants a message.
+		out.Mandatory = !isSubscription
 		for _, overwrite := range s.overwrites {
 			overwrite(&out.Publishing)
 		}

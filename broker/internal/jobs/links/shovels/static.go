@@ -73,7 +73,6 @@ func staticSpec(name, value string) link.Spec {
 	parsed := &shovel{static: true}
 	problem := parsed.parse(value, true) // as for an administrator, whose URIs may name files
 	spec := parsed.spec(parameters.Parameter{Name: name, Value: value, Owner: users.Operator}, problem)
-	spec.CleanUp = forgetStaticPosition
 	switch {
 	case problem != "": // The spec has this problem already.
 	case name == "" || len(name) > pumps.MaxName || len(value) > maxStaticShovel:

@@ -1,0 +1,132 @@
+package links
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
+)
+
+const fromTopic = `"src-exchange":"amq.topic","src-exchange-key":%q,"dest-queue":"out"`
+
+// announce publishes each word to amq.topic, as both key and body.
+func (r *shovelRig) announce(words string) {
+	r.T.Helper()
+	for _, word := range strings.Fields(words) {
+		r.PublishAll("amq.topic", word, amqp091.Publishing{Body: []byte(word)})
+	}
+}
+
+// awaitKeys waits until amq.topic has exactly the given bindings.
+func (r *shovelRig) awaitKeys(keys ...string) {
+	r.T.Helper()
+	type binding struct {
+		Key string `json:"routing_key"`
+	}
+	wait.For(r.T, "the bindings "+strings.Join(keys, " "), func() bool {
+		bindings := bt.Get[[]binding](r.T, r.broker, "exchanges/%2F/amq.topic/bindings/source")
+		return slices.EqualFunc(bindings, keys, func(b binding, key string) bool { return b.Key == key })
+	})
+}
+
+// awaitNoOwnQueue waits until the broker has only the queues "in" and "out".
+func (r *shovelRig) awaitNoOwnQueue() {
+	r.T.Helper()
+	wait.For(r.T, "the end of the shovel's queue", func() bool {
+		return !slices.ContainsFunc(bt.Get[[]apitypes.Queue](r.T, r.broker, "queues"), func(q apitypes.Queue) bool {
+			return q.Name != "in" && q.Name != "out"
+		})
+	})
+}
+
+func (r *shovelRig) delete() {
+	bt.Request(r.T, r.broker, bt.Guest, http.MethodDelete, "parameters/shovel/%2F/s", "", http.StatusNoContent)
+}
+
+func TestAShovelFromAnExchangeOutlastsItsDestination(t *testing.T) {
+	t.Parallel()
+	from, to := newShovelRig(t), newShovelRig(t)
+	line := proxy.Start(t, to.broker.AMQPAddr().String())
+	from.put(fromTopic+`,"dest-uri":"amqp://guest:guest@%s"`, "#", line.Address())
+	from.await(apitypes.LinkRunning, "")
+
+	line.Break()
+	from.announce("a")
+	from.await(apitypes.LinkTerminated, "destination")
+	from.announce("b c")
+	line.Heal()
+	expectWords(t, to.Subscribe("out"), "a b c")
+
+	from.delete()
+	from.awaitNoOwnQueue()
+}
+
+func TestAShovelFromAnExchangeMissesNothingWhileItsBrokerIsDown(t *testing.T) {
+	t.Parallel()
+	r := &streamRig{source: newShovelRig(t), data: t.TempDir()}
+	r.start(t)
+	r.put(fromTopic+`,"src-uri":%q`, "#", r.source.uri())
+	r.await(apitypes.LinkRunning, "")
+
+	r.whileStopped(t, func() { r.source.announce("a b") })
+	expectWords(t, r.Subscribe("out"), "a b")
+
+	r.delete()
+	r.source.awaitNoOwnQueue()
+}
+
+func TestAChangedShovelKeepsItsBacklogButNotItsFormerBinding(t *testing.T) {
+	t.Parallel()
+	source, r := newShovelRig(t), newShovelRig(t)
+	line := proxy.Start(t, source.broker.AMQPAddr().String())
+	r.Declare("full", amqp091.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	r.put(`"src-uri":%q,"src-exchange":"amq.topic","src-exchange-key":"old","dest-queue":"full"`, source.uri())
+	source.awaitKeys("old")
+	source.announce("old")
+
+	r.Declare("out", nil)
+	r.put(fromTopic+`,"src-uri":"amqp://guest:guest@%s"`, "new", line.Address()) // The address leads to the same broker.
+	source.awaitKeys("new")
+	source.announce("old new")
+	expectWords(t, r.Subscribe("out"), "old new")
+
+	r.put(fromTopic, "new")
+	source.awaitNoOwnQueue()
+}
+
+func TestTheQueueOfAStoppedShovelEndsWithIt(t *testing.T) {
+	t.Parallel()
+	r := newShovelRig(t)
+	bt.Request(t, r.broker, bt.Guest, http.MethodPut, "users/ann", `{"password":"word","tags":"administrator"}`, http.StatusCreated)
+	bt.Request(t, r.broker, bt.Guest, http.MethodPut, "permissions/%2F/ann", bt.AllPermissions, http.StatusCreated)
+	r.as = "ann:word"
+	r.put(fromTopic, "#")
+	r.await(apitypes.LinkRunning, "")
+	bt.Request(t, r.broker, bt.Guest, http.MethodDelete, "users/ann", "", http.StatusNoContent)
+	r.await(apitypes.LinkStopped, "no owner")
+	r.announce("a")
+	r.awaitKeys("#")
+
+	r.delete()
+	r.awaitNoOwnQueue()
+}
+
+func TestShovelsOfTwoClustersEachGetAllMessagesOfAnExchange(t *testing.T) {
+	t.Parallel()
+	source, readers := newShovelRig(t), []*shovelRig{newShovelRig(t), newShovelRig(t)}
+	for _, r := range readers {
+		r.put(fromTopic+`,"src-uri":%q`, "#", source.uri())
+		r.await(apitypes.LinkRunning, "")
+	}
+	source.announce("a b")
+	for _, r := range readers {
+		expectWords(t, r.Subscribe("out"), "a b")
+	}
+}
