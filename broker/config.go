@@ -97,13 +97,15 @@ type Config struct {
 	CORSOrigins []string
 	// CORSMaxAge is how long a browser may remember that a page is allowed. Default 0: it asks before each request.
 	CORSMaxAge time.Duration
-	// Prometheus is the address that serves metrics under RabbitMQ's names, without a login. If the
+	// Prometheus is the address that serves metrics under RabbitMQ's names, and under MirrorMQ's. If the
 	// address is in use, the broker logs a warning and runs without this listener. Default none.
 	Prometheus string
 	// PrometheusTLS is like Prometheus, but with TLS. The start fails if the address is in use. Default none.
 	PrometheusTLS string
 	// PrometheusPerObject makes /metrics of these two listeners serve a series for each queue, channel and connection.
 	PrometheusPerObject bool
+	// PrometheusLogin makes these two listeners ask for a login before they serve the names of queues and other objects.
+	PrometheusLogin bool
 	// StampTime writes the time of arrival into each publish: into the property timestamp, and the header timestamp_in_ms.
 	// StampBroker writes Name into the header x-routed-by. Each is "if-missing" or "always". Default: no stamp.
 	StampTime, StampBroker string

@@ -224,7 +224,7 @@ func TestABrokerThatAppliesItsLogHasMetrics(t *testing.T) {
 	registry := metrics.NewRegistry()
 	registry.Attach(b.UnopenedSource(), "1.2.3")
 	w := httptest.NewRecorder()
-	registry.Handler(slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	registry.Handler(slog.New(slog.DiscardHandler), nil).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	for _, line := range []string{"\nmirrormq_log_disk_bytes ", "\nmirrormq_stream_disk_bytes 0\n", "\nmirrormq_queues 0\n"} {
 		if !strings.Contains(w.Body.String(), line) {
 			t.Errorf("the metrics lack %q, want all metrics", line)

@@ -66,7 +66,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
 		CORS:             httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
-		PerObjectMetrics: b.config.PrometheusPerObject,
+		PerObjectMetrics: b.config.PrometheusPerObject, MetricsNeedLogin: b.config.PrometheusLogin,
 	})
 	server.Start(set.Of(listeners.HTTP, listeners.HTTPS)...) // Start it even without listeners, because it also answers requests from other brokers.
 	for _, l := range set.Of(listeners.Prometheus, "prometheus-tls") {

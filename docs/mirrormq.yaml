@@ -91,12 +91,15 @@ data: /var/lib/mirrormq
 #cors-origins: ['https://ops.example.com']
 #cors-max-age: 30m
 
-# Metrics under RabbitMQ's names, for its dashboards. They need no password.
+# A port for metrics, also under RabbitMQ's names. If you set it, it serves the names of queues without a login.
 #prometheus: 127.0.0.1:15692
 #prometheus-tls: 127.0.0.1:15691
 
 # With true, their /metrics has a series for each queue, channel and connection.
 #prometheus-per-object: false
+
+# With true, they serve names only after a login. Default: true, unless one of the three keys above is set.
+#prometheus-login: true
 
 # Write the time of arrival, and this broker's name, into each publish: if-missing or always. Default: never.
 #stamp-time: if-missing

@@ -28,10 +28,12 @@ const user = 65532
 const imageName = "localhost/mirrormq"
 
 // The broker listens on all of the container's interfaces. The container's network controls access.
+// The user hasn't asked for the metrics port, so that port names nothing without a login.
 const imageConfiguration = `data: /var/lib/mirrormq
 amqp: 0.0.0.0:5672
 http: 0.0.0.0:15672
 prometheus: 0.0.0.0:15692
+prometheus-login: true
 `
 
 // imageContent returns the files of an image for one platform, and how a container runs them.

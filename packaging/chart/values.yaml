@@ -66,7 +66,7 @@ standby:
   # The end of the pods' names as both sites resolve them, after the namespace.
   domain: svc
 
-# A PodMonitor for Prometheus's operator.
+# A PodMonitor for Prometheus's operator. It opens the metrics with the names of queues and links to every pod.
 monitor:
   enabled: false
   # The labels by which your Prometheus selects its monitors.

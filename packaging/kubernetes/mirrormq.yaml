@@ -133,6 +133,9 @@ spec:
             # All brokers need the same secret. To change it, delete all pods at once.
             - name: MIRRORMQ_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: "mirrormq", key: "cluster-secret"}}
+            # With true, the port prometheus serves the names of queues, links and clients only after a login.
+            - name: MIRRORMQ_PROMETHEUS_LOGIN
+              value: "true"
             - name: MIRRORMQ_ADMIN_USER
               value: "admin"
             - name: MIRRORMQ_ADMIN_PASSWORD

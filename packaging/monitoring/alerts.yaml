@@ -1,4 +1,5 @@
-# Prometheus alert rules for MirrorMQ's own metrics. Scrape /metrics on every broker.
+# Prometheus alert rules for MirrorMQ's own metrics. Scrape every broker: see docs/operating/monitoring.md.
+# Without a login, the alerts for links, queues and readers still fire, but name none.
 groups:
   - name: mirrormq
     rules:

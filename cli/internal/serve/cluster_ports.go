@@ -56,6 +56,14 @@ func clusterPorts(c *cli.Context, n int) (addresses [][]string, err error) {
 	return addresses, exit.Errorf(exit.Failure, "stop what listens there, or take other ports: "+clusterCommandLine(c, free), "%s", whoHas(taken))
 }
 
+// asksForMetrics reports whether the user has chosen the metrics ports, or any setting for them.
+func asksForMetrics(c *cli.Context) bool {
+	isForMetrics := func(arg string) bool { return strings.HasPrefix(strings.TrimLeft(arg, "-"), "prometheus") }
+	hasVariable := func(flag string) bool { return os.Getenv(envName(flag)[0]) != "" }
+	return c.IsSet("prometheus-port") || slices.ContainsFunc(c.Args().Slice(), isForMetrics) ||
+		hasVariable("prometheus-login") || hasVariable("prometheus-per-object")
+}
+
 // prometheusAddresses returns the addresses where the brokers serve metrics for RabbitMQ's
 // dashboards. An address is "-" (disabled) if it collides with an address in others, or if the user
 // asked for arbitrary free ports.

@@ -24,6 +24,7 @@ func refuseUnused(c *cli.Context, config *broker.Config) error {
 		cmdline.OnlyIf(c, mayEnable(config.EventExchange), "--event-exchange", "event-vhost", "event-protocol"),
 		cmdline.OnlyIf(c, mayEnable(config.Prometheus != "-" || config.PrometheusTLS != "" || !config.PrometheusPerObject),
 			"--prometheus or --prometheus-tls", "prometheus-per-object"),
+		cmdline.OnlyIf(c, mayEnable(config.Prometheus != "-" || config.PrometheusTLS != ""), "--prometheus or --prometheus-tls", "prometheus-login"),
 	)
 }
 
@@ -46,6 +47,9 @@ func withPassedFlags(c *cli.Context, own []string) ([]string, error) {
 				return nil, exit.Usagef("--%s can't be combined with --%s after --", flag, name)
 			}
 		}
+	}
+	if at := slices.Index(own, "--prometheus"); at >= 0 && own[at+1] != "-" && !asksForMetrics(c) {
+		args = append(args, "--prometheus-login") // The broker would take the cluster's choice for the user's.
 	}
 	return append(args, passed...), nil
 }

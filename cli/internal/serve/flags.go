@@ -62,7 +62,7 @@ func serveFlags() []cli.Flag {
 		text("load-definitions", "", "import definitions in RabbitMQ's format from the file or directory `PATH`, unless they equal the definitions that the cluster loaded last; deletes nothing"),
 		text("http", "127.0.0.1:15672", "serve the web page, the HTTP API, metrics and health at `ADDRESS`; - for none"),
 		text("https", "", "serve the same as --http, with TLS, at `ADDRESS`; - for none"),
-		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
+		&cli.StringFlag{Name: "prometheus", EnvVars: envName("prometheus"), Usage: "`ADDRESS` for metrics, also under RabbitMQ's names, which its dashboards query; - for none", DefaultText: defaultPrometheus + ", if --http has port 15672"},
 		text("prometheus-tls", "", "serve the same as --prometheus, with TLS, at `ADDRESS`; - for none"),
 		text("fsync", "always", "`WHEN` a write counts as durable: always; interval (a power loss may lose the writes of one --fsync-interval); never (a power loss may lose more)"),
 		duration("fsync-interval", 100*time.Millisecond, "`TIME` between fsyncs with --fsync interval"),
@@ -134,6 +134,10 @@ func readPageFlags(c *cli.Context, config *broker.Config) {
 // readEventFlags copies the flags of eventFlags into a configuration.
 func readEventFlags(c *cli.Context, config *broker.Config) {
 	config.PrometheusPerObject = c.Bool("prometheus-per-object")
+	config.PrometheusLogin = c.Bool("prometheus-login")
+	if !c.IsSet("prometheus-login") { // The default port is open although nobody has asked for it.
+		config.PrometheusLogin = c.String("prometheus") == "" && c.String("prometheus-tls") == "" && !config.PrometheusPerObject
+	}
 	config.EventExchange = c.Bool("event-exchange")
 	config.EventVhost = c.String("event-vhost")
 	config.EventProtocol = c.String("event-protocol")
@@ -146,6 +150,10 @@ func readEventFlags(c *cli.Context, config *broker.Config) {
 func eventFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "prometheus-per-object", EnvVars: envName("prometheus-per-object"), Usage: "serve a series for each queue, channel and connection at /metrics of --prometheus"},
+		&cli.BoolFlag{
+			Name: "prometheus-login", EnvVars: envName("prometheus-login"), DefaultText: "on, unless another flag --prometheus… is given",
+			Usage: "at --prometheus, serve the names of queues, links and clients only after a login",
+		},
 		&cli.BoolFlag{Name: "event-exchange", EnvVars: envName("event-exchange"), Usage: "publish events to the exchange amq.rabbitmq.event"},
 		&cli.StringFlag{Name: "event-vhost", EnvVars: envName("event-vhost"), Usage: "put that exchange into `VHOST` instead of the default vhost"},
 		&cli.StringFlag{Name: "event-protocol", EnvVars: envName("event-protocol"), Value: "amqp_0_9_1", Usage: "the `FORM` of events: amqp_0_9_1 for headers, or amqp_1_0 for message annotations"},

@@ -10,7 +10,7 @@ var Help = help.Layout{
 	},
 	First: []string{"data", "config", "check", "name", "rabbitmq-config", "load-definitions", "default-queue-type"},
 	Groups: []help.Group{
-		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "prometheus-per-object", "advertise-amqp"}},
+		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "prometheus-per-object", "prometheus-login", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
 			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "standby", "nats", "nats-creds", "nats-nkey",

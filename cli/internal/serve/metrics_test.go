@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
@@ -26,4 +27,18 @@ func TestMetricsAreServedOverTLS(t *testing.T) {
 	text, err := io.ReadAll(answer.Body)
 	testsupport.Must(t, err)
 	testsupport.ExpectText(t, "the metrics", string(text), "rabbitmq_queues")
+}
+
+func TestOnlyAMetricsPortThatTheUserHasOpenedServesNamesWithoutALogin(t *testing.T) {
+	for flags, want := range map[string]bool{
+		"":                            true,
+		"--prometheus-login=false":    false,
+		"--prometheus=127.0.0.1:9419": false,
+		"--prometheus-per-object":     false,
+		"--prometheus=127.0.0.1:9419 --prometheus-login": true,
+	} {
+		if c, err := configOf(t, strings.Fields(flags)...); err != nil || c.PrometheusLogin != want {
+			t.Errorf("with %q, the need for a login is %v and the error %v, want %v", flags, c.PrometheusLogin, err, want)
+		}
+	}
 }

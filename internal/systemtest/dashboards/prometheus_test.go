@@ -32,6 +32,7 @@ scrape_configs:
   - job_name: rabbitmq
     static_configs: [{targets: [%s]}]
   - job_name: mirrormq
+    basic_auth: {username: guest, password: guest}
     static_configs: [{targets: [%s]}]
 `, rules, strings.Join(rabbitmq, ","), strings.Join(own, ","))
 	file := filepath.Join(dir, "prometheus.yml")

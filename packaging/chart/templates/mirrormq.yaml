@@ -221,6 +221,11 @@ spec:
             - name: MIRRORMQ_CLUSTER_SECRET
               valueFrom: {secretKeyRef: {name: {{ quote $secret }}, key: {{ include "mirrormq.clusterSecretKey" . | quote }}}}
             {{- end }}
+            {{- if not (or $given.MIRRORMQ_PROMETHEUS_LOGIN (hasKey (or .Values.config dict) "prometheus-login")) }}
+            # With true, the port prometheus serves the names of queues, links and clients only after a login.
+            - name: MIRRORMQ_PROMETHEUS_LOGIN
+              value: {{ not .Values.monitor.enabled | quote }}
+            {{- end }}
             {{- if not $given.MIRRORMQ_ADMIN_USER }}
             - name: MIRRORMQ_ADMIN_USER
               value: {{ or (.Values.auth).username "admin" | quote }}

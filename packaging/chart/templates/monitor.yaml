@@ -10,7 +10,7 @@ spec:
     matchLabels: {{ include "mirrormq.selector" . }}
   podMetricsEndpoints:
     # MirrorMQ's own metrics.
-    - {port: http, path: /metrics}
+    - {port: prometheus, path: /metrics/mirrormq}
     # The metrics that RabbitMQ's dashboards query.
     - {port: prometheus, path: /metrics}
 {{- end }}

@@ -35,6 +35,8 @@ type Config struct {
 	Metrics *metrics.Registry
 	// PerObjectMetrics is metrics.RabbitMQConfig.PerObject, for the listeners of ServeMetrics.
 	PerObjectMetrics bool
+	// MetricsNeedLogin makes those listeners ask for a login before they serve names, as the HTTP port does.
+	MetricsNeedLogin bool
 	// Version is MirrorMQ's version, shown in the overview.
 	Version string
 	// SampleInterval is the time between two samples of the counters that
@@ -84,11 +86,13 @@ type Server struct {
 	peers    *peers
 	sessions *websession.Sessions
 	http     *http.Server
-	open     *http.Server // serves the metrics under RabbitMQ's names, without a login
+	open     *http.Server // serves the metrics port
 	sockets  sockets
 	asked    *router // serves requests from other brokers
 	// signInLines limits the log lines about failed sign-ins, which anybody can cause.
 	signInLines xrate.Sometimes
+	// anonymousScrape logs the first scrape without a login.
+	anonymousScrape sync.Once
 
 	done sync.WaitGroup
 }
@@ -112,9 +116,7 @@ func New(c Config) *Server {
 	})
 	c.Metrics.Attach(c.Source, c.Version)
 	s.http = s.newHTTP(s.Handler())
-	s.open = s.newHTTP(s.limiters.reads.limitHTTP(metrics.RabbitMQHandler(metrics.RabbitMQConfig{
-		Source: c.Source, Version: c.Version, PerObject: c.PerObjectMetrics, Derive: s.queueAPI.addDerived,
-	})))
+	s.open = s.newHTTP(s.metricsPort())
 	s.http.RegisterOnShutdown(s.backupAPI.streams.stop)
 	return s
 }
@@ -133,7 +135,8 @@ func (s *Server) newHTTP(handler http.Handler) *http.Server {
 }
 
 // Handler returns the handler for all paths. The API requires authentication; the index, /healthz, /readyz,
-// /ports, /metrics, the paths of probes.go, the steps of a sign-in and /cli/rabbitmqadmin do not.
+// /ports, /metrics, the paths of probes.go, the steps of a sign-in and /cli/rabbitmqadmin do not. Without a login,
+// none of them names a vhost, a queue, a link, a user or a client.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", probe(s.config.Source.Healthy))
@@ -141,7 +144,7 @@ func (s *Server) Handler() http.Handler {
 	if s.config.Started != nil {
 		mux.HandleFunc("GET /startedz", probe(s.config.Started))
 	}
-	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(s.config.Metrics.Handler(s.logger)))
+	mux.Handle("GET /metrics", s.limiters.reads.limitHTTP(http.HandlerFunc(s.ownMetrics)))
 	mux.HandleFunc("GET /ports", s.ports)
 	mux.Handle("GET "+waysPath, s.opened(loginWays))
 	mux.Handle("GET "+signInPath, s.opened(s.startSignIn))
@@ -199,7 +202,7 @@ func (s *Server) Start(listeners ...net.Listener) {
 // not been called.
 func (s *Server) Serve(l net.Listener) { s.serve(s.http, l) }
 
-// ServeMetrics is like Serve, but serves the metrics under RabbitMQ's names, without authentication.
+// ServeMetrics is like Serve, but serves only metrics: see metricsPort.
 func (s *Server) ServeMetrics(l net.Listener) { s.serve(s.open, l) }
 
 func (s *Server) serve(server *http.Server, l net.Listener) {

@@ -11,6 +11,8 @@
 // `make generate` for docs/reference/metrics.md. The values are read from a Source at each scrape, and
 // cost nothing between scrapes.
 //
+// An Audience limits the series that have names.
+//
 // Each broker reports only the queues that it leads and its own clients, so sums over all brokers
 // are correct.
 package metrics

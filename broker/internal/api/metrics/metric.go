@@ -47,7 +47,7 @@ func (m *metric) send(out chan<- prometheus.Metric, s *snapshot, name string, fi
 		out <- m.histogram(s, desc)
 		return
 	}
-	m.series(s, func(value float64, labels ...string) {
+	m.seriesFor(s, func(value float64, labels ...string) {
 		out <- prometheus.MustNewConstMetric(desc, m.kind, value, labels...)
 	})
 }

@@ -22,6 +22,9 @@ type RabbitMQConfig struct {
 	PerObject bool
 	// Derive sets a queue's Capacity and QueueStorage.
 	Derive func(*apitypes.Queue)
+	// Guard returns the handler of a path whose series have names. That handler refuses the client, or serves it with
+	// the result of handlerFor.
+	Guard func(handlerFor func(Audience) http.Handler) http.Handler
 }
 
 // aggregated is the endpoint that combines the series of all objects.
@@ -33,14 +36,12 @@ func RabbitMQHandler(c RabbitMQConfig) http.Handler {
 	// The map prefixes gives the prefix of the metric names for each scope that the path serves.
 	serve := func(path, endpoint string, prefixes map[scope]string) {
 		prefixes[identity], prefixes[erlang], prefixes[process] = "rabbitmq_", "erlang_vm_", "process_"
-		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
-			s := newSnapshot(c.Source, c.Version, r.URL.Query()["vhost"])
-			s.forRabbitMQ(endpoint, c.Derive)
-			registry := prometheus.NewRegistry()
-			registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
-			// The dashboards' queries write histogram bounds in the OpenMetrics format, so enable that format.
-			promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
-		})
+		handlerFor := func(audience Audience) http.Handler { return c.handler(endpoint, prefixes, audience) }
+		if endpoint == aggregated || endpoint == "memory-breakdown" {
+			mux.Handle("GET "+path, handlerFor(Anonymous))
+		} else {
+			mux.Handle("GET "+path, c.Guard(handlerFor))
+		}
 	}
 	usual := map[scope]string{standard: "rabbitmq_", brokerWide: "rabbitmq_", perProtocol: "rabbitmq_"}
 	main := aggregated
@@ -53,6 +54,19 @@ func RabbitMQHandler(c RabbitMQConfig) http.Handler {
 	serve("/metrics/detailed", "detailed", map[scope]string{standard: "rabbitmq_detailed_", clusterWide: "rabbitmq_cluster_"})
 	serve("/metrics/memory-breakdown", "memory-breakdown", map[scope]string{memory: "rabbitmq_"})
 	return mux
+}
+
+// handler serves one endpoint.
+func (c *RabbitMQConfig) handler(endpoint string, prefixes map[scope]string, audience Audience) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := newSnapshot(c.Source, c.Version, r.URL.Query()["vhost"])
+		s.audience = audience
+		s.forRabbitMQ(endpoint, c.Derive)
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(collector(func(out chan<- prometheus.Metric) { collectRabbitMQ(out, s, prefixes, r.URL.Query()["family"]) }))
+		// The dashboards' queries write histogram bounds in the OpenMetrics format, so enable that format.
+		promhttp.HandlerFor(registry, promhttp.HandlerOpts{EnableOpenMetrics: true}).ServeHTTP(w, r)
+	})
 }
 
 // collectRabbitMQ sends the metrics of one endpoint. The last argument lists the requested families,

@@ -39,6 +39,8 @@ type reading struct {
 	aggregate func(*snapshot) float64
 	// isOnlyPerObject leaves the metric out at that endpoint.
 	isOnlyPerObject bool
+	// standIn, if set, adds series without names in place of those that the audience may not see.
+	standIn func(s *snapshot, hidden []float64, add addSeries)
 }
 
 type addSeries func(value float64, labels ...string)

@@ -16,7 +16,8 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 	page.Add("[Monitoring](../operating/monitoring.md) says which metrics to watch. A broker serves metrics under " +
 		"[its own names](#mirrormqs-names) and under [RabbitMQ's names](#rabbitmqs-names).")
 	page.Add("## MirrorMQ's names")
-	page.Add("The HTTP port serves these metrics at `/metrics`, beside the usual `go_…` and `process_…` metrics of a Go program. "+
+	page.Add("The HTTP port serves these metrics at `/metrics`, and the port of `--prometheus` at `/metrics/mirrormq`, beside the usual "+
+		"`go_…` and `process_…` metrics of a Go program. Series with the label `vhost` [may need a login](../operating/monitoring.md#names-in-metrics). "+
 		"Each broker reports its own clients, the queues that it leads and the links that it runs. "+
 		"At most %d queues and %d links get their own series. A queue's counters restart at 0 with each leader.", maxQueueSeries, maxLinkSeries)
 	addOwnMetrics(t, page)

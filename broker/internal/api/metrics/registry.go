@@ -24,6 +24,8 @@ const maxLinkSeries = 1000
 // and is opened before the server starts. A Registry is safe for concurrent use.
 type Registry struct {
 	registry *prometheus.Registry
+	source   Source
+	version  string
 
 	fsyncDuration prometheus.Histogram
 	writtenBytes  prometheus.Counter
@@ -77,10 +79,15 @@ func (m *Registry) DroppedCounter(kind string) func(n uint64) {
 // Fsyncs returns the number of observed fsyncs.
 func (m *Registry) Fsyncs() uint64 { return m.fsyncs.Load() }
 
-// Attach adds the metrics that read their values from a Source. Call it once.
-func (m *Registry) Attach(source Source, version string) {
-	m.registry.MustRegister(collector(func(out chan<- prometheus.Metric) {
-		s := newSnapshot(source, version, nil)
+// Attach names the Source of the other metrics. Call it once, before Handler.
+func (m *Registry) Attach(source Source, version string) { m.source, m.version = source, version }
+
+// Handler serves one scrape of the metrics under MirrorMQ's names.
+func (m *Registry) Handler(logger *slog.Logger, audience Audience) http.Handler {
+	fromSource := prometheus.NewRegistry()
+	fromSource.MustRegister(collector(func(out chan<- prometheus.Metric) {
+		s := newSnapshot(m.source, m.version, nil)
+		s.audience = audience
 		s.limitQueues(maxQueueSeries)
 		for _, f := range families() {
 			for _, row := range f.metrics {
@@ -90,11 +97,7 @@ func (m *Registry) Attach(source Source, version string) {
 			}
 		}
 	}))
-}
-
-// Handler serves the metrics under MirrorMQ's names.
-func (m *Registry) Handler(logger *slog.Logger) http.Handler {
-	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
+	return promhttp.HandlerFor(prometheus.Gatherers{m.registry, fromSource}, promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError, // One bad series must not hide the rest.
 		ErrorLog:      slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	})

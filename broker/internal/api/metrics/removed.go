@@ -17,6 +17,9 @@ func totalBy[I countIndex](labelName string, get func(totals) []uint64) reading 
 	}, labelName)
 }
 
+// discards is the reading of the dead messages that reached no queue.
+var discards = totalBy[figures.Discard]("cause", func(t totals) []uint64 { return t.Discarded[:] })
+
 // eachQueueBy returns a reading with one series for each count of each queue. It omits the counts that
 // are 0, which would double the number of a broker's series.
 func eachQueueBy[I countIndex](labelName string, get func(*queue) []uint64) reading {

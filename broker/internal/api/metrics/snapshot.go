@@ -52,6 +52,7 @@ type Source interface {
 type snapshot struct {
 	source            Source
 	version, endpoint string
+	audience          Audience
 	omittedQueues     []queue // see limitQueues
 
 	node        func() node

@@ -43,7 +43,7 @@ func readerMetrics() []metric {
 		{gauge, "stream_reader_lag_seconds", "", "Age of the oldest message after the reader's position.",
 			each(readers.without(func(r *reader) bool { return r.LagAge == nil }), func(r *reader) float64 { return float64(*r.LagAge) / 1000 })},
 		{gauge, "stream_reader_retention_used_ratio", "", "Rises from 0 to 1, at which retention removes the reader's next message.",
-			each(readers.without(func(r *reader) bool { return r.RetentionUsed == nil }), (*reader).Risk)},
+			each(readers.without(func(r *reader) bool { return r.RetentionUsed == nil }), (*reader).Risk).worstIfHidden(slices.Max)},
 	}
 }
 

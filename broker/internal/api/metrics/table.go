@@ -3,6 +3,7 @@ package metrics
 import (
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -238,8 +239,8 @@ var table = []family{
 		{counter, "dead_letters_delivered_total", "", "Dead letters that reached a queue.", total(func(t totals) uint64 { return t.DeadLettered })},
 		{counter, "queue_dead_letters_delivered_total", "", "Dead letters of the queue that reached a queue.", each(deadLetteringQueues, func(q *queue) uint64 { return q.DeadLettered })},
 		{counter, "dead_letter_attempts_failed_total", "", "Failed attempts to deliver a dead letter that its queue keeps.", total(func(t totals) uint64 { return t.Deaths.Kept })},
-		{counter, "messages_discarded_total", "", "Dead messages that reached no queue, by cause.", totalBy[figures.Discard]("cause", func(t totals) []uint64 { return t.Discarded[:] })},
-		{counter, "queue_messages_discarded_total", "", "Dead messages of the queue that reached no queue, by cause.", eachQueueBy[figures.Discard]("cause", func(q *queue) []uint64 { return q.Discarded[:] })},
+		{counter, "messages_discarded_total", "", "Dead messages that reached no queue, by cause.", discards},
+		{counter, "queue_messages_discarded_total", "", "Dead messages of the queue that reached no queue, by cause.", eachQueueBy[figures.Discard]("cause", func(q *queue) []uint64 { return q.Discarded[:] }).totalsIfHidden(discards)},
 		{gauge, "messages_bytes", "", "Bytes of the messages in all queues.", total(func(t totals) uint64 { return t.MessagesBytes })},
 		{counter, "messages_duplicate_total", "", "Duplicate publishes of idempotent producers to the groups that this broker leads.", total(func(t totals) uint64 { return t.Duplicates })},
 		{counter, "messages_too_old_total", "", "Publishes refused by the groups that this broker leads because their sequence was too far below the producer's highest. Two programs may share a producer name, or one has restarted its sequence.", total(func(t totals) uint64 { return t.TooOld })},
@@ -258,7 +259,7 @@ var table = []family{
 		{counter, "mqtt_messages_dropped_total", "", "Messages that this broker has not sent to an MQTT client, by reason. A message counts once for each client.", totalBy[figures.MQTTDrop]("reason", func(t totals) []uint64 { return t.MQTT.Dropped[:] })},
 		{gauge, "links", "", "Shovels, federation links and moves that this broker reports.", one(func(s *snapshot) int { return len(s.links()) })},
 		{gauge, "links_down", "", "Links that this broker reports, and that have failed or are stopped.", count(allLinks, (*link).Down)},
-		{gauge, "link_up", "", "1 while both ends of the link are connected.", each(links, func(l *link) float64 { return boolean(l.State == apitypes.LinkRunning) })},
+		{gauge, "link_up", "", "1 while both ends of the link are connected.", each(links, func(l *link) float64 { return boolean(l.State == apitypes.LinkRunning) }).worstIfHidden(slices.Min)},
 		{gauge, "link_exactly_once", "", "1 if the link passes each message exactly once; 0 if a failure can make it pass one twice.", each(links, func(l *link) float64 { return boolean(l.ExactlyOnce) })},
 		{counter, "link_messages_total", "", "Messages that the link has passed on this broker since the link's start.", each(links, func(l *link) uint64 { return l.Passed })},
 		{gauge, "broker_up", "", "1 while the named broker is reachable from this one and takes part in the cluster.", each(brokers, func(b *apitypes.Broker) float64 { return boolean(b.Running) })},
