@@ -10,6 +10,8 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestTheLocalOperatorManagesLinks(t *testing.T) {
@@ -45,4 +47,28 @@ func TestTheLocalOperatorManagesLinks(t *testing.T) {
 	id := regexp.MustCompile(`id => <<"(\w+)">>`).FindStringSubmatch(await("rabbitmqctl federation_status --only-down", "status => error"))
 	run(t, "rabbitmqctl restart_federation_link "+id[1]).Want(t, exit.OK)
 	run(t, "rabbitmqctl restart_federation_link none").Want(t, exitUnavailable, "was not found")
+}
+
+func TestReportsAndListsHideThePasswordsOfLinks(t *testing.T) {
+	data := t.TempDir()
+	s := clitest.ServeAt(t, data)
+	defer s.End(t)
+	t.Setenv("MIRRORMQ_API", "")
+	t.Setenv("MIRRORMQ_DATA", data)
+	closed, err := freeport.Addresses(1)
+	testsupport.Must(t, err)
+	uri := "amqp://shop:hunter2@" + closed[0]
+	run(t, `rabbitmqctl set_parameter shovel s {"src-uri":["`+uri+`"],"src-queue":"a","dest-uri":"amqp://","dest-queue":"b"}`).Want(t, exit.OK)
+	run(t, `rabbitmqctl set_parameter federation-upstream north {"uri":"`+uri+`?password=hunter2"}`).Want(t, exit.OK)
+	run(t, `rabbitmqctl set_policy north ^amq.topic$ {"federation-upstream":"north"}`).Want(t, exit.OK)
+	for line, want := range map[string]string{
+		"rabbitmqctl report": "amqp://***@", "rabbitmqctl -q report": "amqp://***@", "rabbitmq-diagnostics report": "amqp://***@",
+		"rabbitmqctl list_parameters": "amqp://***@", "rabbitmqctl list_parameters --formatter json": "amqp://***@",
+		"rabbitmqctl shovel_status": "", "rabbitmqctl federation_status": "",
+	} {
+		if out := run(t, line).Want(t, exit.OK).Stdout; strings.Contains(out, "hunter2") || !strings.Contains(out, want) {
+			t.Errorf("%s printed %q, want %q and no password", line, out, want)
+		}
+	}
+	testsupport.ExpectText(t, "the list for Ansible", run(t, "rabbitmqctl -q list_parameters").Stdout, uri)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/url"
 	"slices"
+	"strconv"
 
 	"github.com/tidwall/gjson"
 
@@ -21,9 +22,20 @@ var parameterCommands = []command{
 	{"clear_global_parameter", "<name>", "deletes a global parameter", 1, 1, 0, connected, clearGlobalParameter},
 }
 
+// listParameters hides the passwords of links, except with --quiet. Ansible and Puppet pass that option, and would set
+// a parameter again at each run if they couldn't compare its value.
 func listParameters(ctx context.Context, x *ctl, _ []string) error {
+	return x.showParameters(ctx, !x.has("quiet"))
+}
+
+// reportParameters always hides the passwords, because people send reports to others.
+func reportParameters(ctx context.Context, x *ctl, _ []string) error {
+	return x.showParameters(ctx, true)
+}
+
+func (x *ctl) showParameters(ctx context.Context, hidesSecrets bool) error {
 	x.say("Listing runtime parameters for vhost %q ...", x.vhost())
-	items, err := x.fetch(ctx, "parameters")
+	items, err := x.fetch(ctx, "parameters?hide_secrets="+strconv.FormatBool(hidesSecrets))
 	if err := cmp.Or(err, x.checkVhost(ctx)); err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func report(ctx context.Context, x *ctl, _ []string) error {
 	var vhosts []apitypes.Vhost
 	err := cmp.Or(run(x, status, clusterStatus, listConnections, listChannels, listGlobalParameters), x.api.Get(ctx, "vhosts?columns=name", &vhosts))
 	for i := 0; i < len(vhosts) && err == nil; i++ {
-		err = run(x.at(vhosts[i].Name), listQueues, listExchanges, listBindings, listPermissions, policies.list, listParameters)
+		err = run(x.at(vhosts[i].Name), listQueues, listExchanges, listBindings, listPermissions, policies.list, reportParameters)
 	}
 	return err
 }

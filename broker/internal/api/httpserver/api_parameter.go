@@ -53,9 +53,10 @@ func newParameterView(p *parameters.Parameter) apitypes.Parameter {
 	return apitypes.Parameter{Value: json.RawMessage(p.Value), Vhost: p.Vhost, Component: p.Component, Name: p.Name}
 }
 
-// parameterView returns the view function for a request. Only administrators see the secrets in URIs.
+// parameterView returns the view function for a request. Only administrators see the secrets in URIs, unless
+// they ask for ?hide_secrets=true.
 func parameterView(r *http.Request) func(*parameters.Parameter) apitypes.Parameter {
-	if viewerOf(r).has(administrating) {
+	if viewerOf(r).has(administrating) && r.URL.Query().Get("hide_secrets") != "true" {
 		return newParameterView
 	}
 	return func(p *parameters.Parameter) apitypes.Parameter {
