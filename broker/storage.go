@@ -29,6 +29,9 @@ func (c Config) openLog(registry *metrics.Registry, syncs *health.Syncs) (*log.L
 	if err := c.files().MkdirAll(c.Data, 0o700); err != nil {
 		return nil, setting.Errorf("data", "data directory: %w", err)
 	}
+	if err := c.dataDirectory().MakePrivate(); err != nil {
+		c.Logger.Warn("other users may be able to read the messages: give the data directory to the broker's user", "err", err)
+	}
 	observe := func(fsync time.Duration, bytes int) {
 		registry.ObserveFsync(fsync, bytes)
 		syncs.Observe(fsync, bytes)

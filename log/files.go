@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	dirPerms  fs.FileMode = 0o750
-	filePerms fs.FileMode = 0o640
+	dirPerms  fs.FileMode = 0o700
+	filePerms fs.FileMode = 0o600
 )
 
 // writeSynced creates or overwrites the file at path with content b, and syncs it.

@@ -56,7 +56,7 @@ func rpms(r *release, out string) ([]string, error) {
 		// The service would create this directory when it first starts, but a user may run
 		// `mirrormq serve --check` before that.
 		info.Contents = append(info.Contents, &files.Content{
-			Destination: "/var/lib/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o750, Owner: "mirrormq", Group: "mirrormq"},
+			Destination: "/var/lib/mirrormq", Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o700, Owner: "mirrormq", Group: "mirrormq"},
 		})
 		info.Scripts = nfpm.Scripts{
 			PreInstall: r.source("packaging/linux/rpm-pre"), PostInstall: r.source("packaging/linux/rpm-post"),

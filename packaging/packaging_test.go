@@ -122,7 +122,7 @@ func checkRPM(t *testing.T, out string) {
 		mode       int
 	}{
 		{"/etc/mirrormq/mirrormq.yaml", "root", 0o640},
-		{"/var/lib/mirrormq", "mirrormq", 0o750},
+		{"/var/lib/mirrormq", "mirrormq", 0o700},
 	} {
 		k := slices.IndexFunc(list, func(f rpmutils.FileInfo) bool { return f.Name() == want.path })
 		if k < 0 || list[k].UserName() != want.user || list[k].GroupName() != "mirrormq" || list[k].Mode()&0o777 != want.mode {

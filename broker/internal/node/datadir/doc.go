@@ -9,4 +9,5 @@
 //	a recovery that is under way                  survive.go
 //
 // Each write is atomic and durable (directory.go). A checksummed second copy repairs a damaged file (shadows.go).
+// Only the broker's user may read the directory (private.go).
 package datadir
