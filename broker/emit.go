@@ -42,8 +42,9 @@ func (b *Broker) newTraces() *tracing.Service {
 
 // newCollector returns nil unless spans are exported.
 func (c Config) newCollector(registry *metrics.Registry) *spans.Collector {
-	if c.OTLPEndpoint == "" {
+	endpoint := spans.URL(c.OTLPEndpoint, c.Logger)
+	if endpoint == "" {
 		return nil
 	}
-	return spans.NewCollector(spans.Config{Endpoint: c.OTLPEndpoint, Logger: c.Logger, OnDropped: droppedCounter(registry, "spans")})
+	return spans.NewCollector(spans.Config{Endpoint: endpoint, Logger: c.Logger, OnDropped: droppedCounter(registry, "spans")})
 }

@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -36,9 +35,9 @@ const (
 
 var retryPauses = base.Backoff{Min: 250 * time.Millisecond, Max: 4 * time.Second}
 
-// Config holds a Collector's settings. The variables OTEL_* can add to them, but can't name another collector.
+// Config holds a Collector's settings. The variables OTEL_* can add to them.
 type Config struct {
-	Endpoint  string
+	Endpoint  string // a result of URL
 	Logger    *slog.Logger
 	OnDropped func(n uint64)
 }
@@ -46,7 +45,6 @@ type Config struct {
 // Collector is safe for concurrent use. It connects only to send.
 type Collector struct {
 	Config
-	url      string
 	header   http.Header
 	compress bool
 	client   http.Client
@@ -55,22 +53,8 @@ type Collector struct {
 	losses, hints rate.Sometimes
 }
 
-// CheckEndpoint accepts "" too. Its error leaves the URL out, which may hold a secret.
-func CheckEndpoint(endpoint string) error {
-	u, err := url.Parse(endpoint)
-	switch {
-	case endpoint == "":
-	case err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "":
-		return errors.New("the collector: want the URL of its OTLP/HTTP port, such as http://localhost:4318")
-	case u.User != nil || u.RawQuery != "":
-		return errors.New("the collector's URL takes no login and no query: put credentials into OTEL_EXPORTER_OTLP_HEADERS")
-	}
-	return nil
-}
-
-// NewCollector requires an endpoint that CheckEndpoint accepts. It logs and ignores a variable that it can't use.
+// NewCollector logs and ignores a variable that it can't use.
 func NewCollector(c Config) *Collector {
-	const path = "/v1/traces"
 	env := environment{c.Logger}
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: env.tls(), ForceAttemptHTTP2: true,
@@ -78,7 +62,6 @@ func NewCollector(c Config) *Collector {
 	}
 	return &Collector{
 		Config:   c,
-		url:      strings.TrimSuffix(strings.TrimSuffix(c.Endpoint, "/"), path) + path,
 		header:   env.header(),
 		compress: env.wantsGzip(),
 		client:   http.Client{Transport: transport, Timeout: env.timeout(), CheckRedirect: checkRedirect},
@@ -166,7 +149,7 @@ func (c *Collector) encode(spans []*tracepb.Span) ([]byte, error) {
 }
 
 func (c *Collector) post(ctx context.Context, body []byte) answer {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Endpoint, bytes.NewReader(body))
 	if err != nil {
 		return refusal(err.Error())
 	}

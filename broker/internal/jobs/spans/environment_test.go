@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"crypto/tls"
 	"io"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -27,17 +28,37 @@ func onlyRequest(t *testing.T) (*fixture, request) {
 	return f, f.requests[0]
 }
 
-func TestNoVariableNamesAnotherCollector(t *testing.T) {
+func TestTheEndpointIsABaseOnlyWithoutAPathOrWithAFinalSlash(t *testing.T) {
 	t.Setenv(general+"ENDPOINT", "http://other.test")
 	t.Setenv(specific+"ENDPOINT", "http://other.test")
 	t.Setenv(general+"INSECURE", "true")
 	for endpoint, want := range map[string]string{
-		"https://collector.test":           "https://collector.test/v1/traces",
-		"http://collector.test:4318/otlp/": "http://collector.test:4318/otlp/v1/traces",
-		"http://collector.test/v1/traces":  "http://collector.test/v1/traces",
+		"https://collector.test":             "https://collector.test/v1/traces",
+		"http://collector.test:4318/otlp/":   "http://collector.test:4318/otlp/v1/traces",
+		"http://collector.test/api/v2/spans": "http://collector.test/api/v2/spans",
+		"http://collector.test/v1/traces/":   "http://collector.test/v1/traces",
+		"http://collector.test/v1/traces":    "http://collector.test/v1/traces",
 	} {
-		if got := newFixture(endpoint).url; got != want {
+		if got := URL(endpoint, nil); got != want {
 			t.Errorf("the spans for %s go to %s, want %s", endpoint, got, want)
+		}
+	}
+}
+
+func TestVariablesNameTheCollectorAsOpenTelemetrySpecifies(t *testing.T) {
+	for _, c := range []struct{ general, specific, protocol, want string }{
+		{"", "", "", ""},
+		{"http://a.test/otlp", "", "", "http://a.test/otlp/v1/traces"},
+		{"http://a.test/", "", "http/protobuf", "http://a.test/v1/traces"},
+		{"http://a.test", "http://b.test", "", "http://b.test"},
+		{"http://a.test", "b.test:4318", "", "http://a.test/v1/traces"},
+		{"http://a.test:4317", "", "grpc", ""},
+	} {
+		t.Setenv(general+"ENDPOINT", c.general)
+		t.Setenv(specific+"ENDPOINT", c.specific)
+		t.Setenv(general+"PROTOCOL", c.protocol)
+		if got := URL("", slog.New(slog.DiscardHandler)); got != c.want {
+			t.Errorf("with %+v, the spans go to %q", c, got)
 		}
 	}
 }
