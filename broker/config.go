@@ -3,6 +3,7 @@ package broker
 import (
 	"log/slog"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -139,13 +140,16 @@ type Config struct {
 	// Default 16 MiB, at most 512 MiB. Regardless of this setting, a broker refuses bodies larger
 	// than a sixteenth of its machine's memory.
 	MaxMessageSize int64
-	// MemoryLimit is the memory use in bytes above which publishers are blocked. Default: 40 % of the
+	// MemoryLimit is the memory use in bytes above which publishers are blocked. Default: MemoryShare of the
 	// machine's memory.
 	MemoryLimit int64
+	// MemoryShare keeps that limit at a share of the memory, when the control group's limit changes. Default: 0.4
+	// without a MemoryLimit, and otherwise 0 for a fixed limit.
+	MemoryShare float64
 	// DiskFreeLimit is the free space in bytes below which publishers are
 	// blocked. Default 512 MiB.
 	DiskFreeLimit int64
-	// Heartbeat is the interval that the broker proposes in connection.tune. Default 60 s.
+	// Heartbeat is the interval that the broker proposes in connection.tune, or NoHeartbeat. Default 60 s.
 	Heartbeat time.Duration
 	// ConsumerTimeout is how long this broker's clients may hold a message without acking it, unless
 	// the consumer, the queue or a policy sets a time. Default: no limit.
@@ -248,7 +252,8 @@ type Config struct {
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger
-	// OTLPEndpoint is the URL of an OpenTelemetry collector, to which traces may send spans over HTTP. Default: none.
+	// OTLPEndpoint is the URL of an OpenTelemetry collector, to which traces may send spans over HTTP. Default: what
+	// the variables OTEL_EXPORTER_OTLP_…ENDPOINT name, or none.
 	OTLPEndpoint string
 	// SetLogLevel changes the level of Logger, for rabbitmqctl set_log_level. Default: such requests
 	// are refused.
@@ -267,6 +272,9 @@ type Config struct {
 	Machine Machine
 }
 
+// NoHeartbeat is the Config.Heartbeat that proposes none. Clients may still ask for heartbeats.
+const NoHeartbeat time.Duration = math.MinInt64
+
 // withDefaults returns c with its zero fields filled in.
 func (c Config) withDefaults() Config {
 	if c.Name == "" {
@@ -278,7 +286,10 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.FsyncInterval, 100*time.Millisecond)
 	setDefault(&c.AckQuorum, "majority")
 	setDefault(&c.MaxMessageSize, 16<<20)
-	setDefault(&c.MemoryLimit, machineMemory()*2/5)
+	if c.MemoryLimit == 0 {
+		setDefault(&c.MemoryShare, 0.4)
+		c.MemoryLimit = int64(c.MemoryShare * float64(machineMemory()))
+	}
 	setDefault(&c.DiskFreeLimit, 512<<20)
 	setDefault(&c.ReplayRate, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)

@@ -124,7 +124,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		Service: b.messaging, Listeners: set, Sockets: sockets.New(limits.AMQP), Life: b.life, Logger: b.logger,
 		Shared: b.serverSettings(),
 		AMQP:   b.amqpConfig(),
-		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: b.config.Heartbeat},
+		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: max(b.config.Heartbeat, 0)},
 		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, SubscriberLimit: b.config.SubscriberLimit},
 		Stream: streamserver.Server{
 			Advertised: b.cluster.Statuses.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
@@ -165,7 +165,7 @@ func (b *Broker) serverSettings() transport.Settings {
 func (b *Broker) amqpConfig() amqp091server.Config {
 	return amqp091server.Config{
 		Ports: b.listeners.Ports(), ClientAddresses: b.cluster.Statuses.ClientAddresses,
-		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: b.config.Heartbeat,
+		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: max(b.config.Heartbeat, 0),
 	}
 }
 

@@ -81,6 +81,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	b.watchdog = watchdog.New(b.log, c.files(), c.logDirectory(), b.life.Spawn)
 	b.alarms = alarms.New(alarms.Config{
 		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
+		MemoryShare: c.MemoryShare, Memory: machine.Memory,
 		FreeSpace: b.checkpointNow, MemoryUses: b.usage.memoryUses, DiskUses: b.usage.diskUses, Logger: b.logger,
 		Backlogs: &b.backlogs,
 	})

@@ -95,7 +95,7 @@ func (c Config) validate() error {
 	if c.MaxMessageSize < 1 || c.MaxMessageSize > MaxMessageSizeLimit {
 		refuse("max-message-size", "max message size %d: must be from 1 to %d", c.MaxMessageSize, MaxMessageSizeLimit)
 	}
-	if c.MemoryLimit < 0 || c.DiskFreeLimit < 0 {
+	if c.MemoryLimit < 0 || c.MemoryShare < 0 || c.DiskFreeLimit < 0 {
 		refuse("memory-high-watermark", "memory and disk limits: must not be negative")
 	}
 	c.validateGraces(refuse)
@@ -152,7 +152,7 @@ func (c Config) validateClients(refuse func(flag, format string, args ...any)) {
 	if c.ConsumerTimeout < 0 {
 		refuse("consumer-timeout", "consumer timeout %v: must not be negative", c.ConsumerTimeout)
 	}
-	if c.Heartbeat < 0 || c.Heartbeat > 65535*time.Second {
+	if (c.Heartbeat < 0 && c.Heartbeat != NoHeartbeat) || c.Heartbeat > 65535*time.Second {
 		refuse("heartbeat", "heartbeat %v: must be from 0 to 65535s", c.Heartbeat)
 	}
 	if c.FrameMax < amqp091server.MinFrameMax || c.FrameMax > 1<<30 {

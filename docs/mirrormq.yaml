@@ -194,7 +194,7 @@ data: /var/lib/mirrormq
 #max-connections: 10000
 
 # Values offered to clients: channels per connection, the largest frame in bytes, and the time
-# between heartbeats.
+# between heartbeats, or 0s for none.
 #channel-max: 2047
 #frame-max: 131072
 #heartbeat: 1m

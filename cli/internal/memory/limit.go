@@ -18,7 +18,7 @@ const limitPeriod = 10 * time.Second
 
 // followLimit keeps Go's memory limit below the limit of the control group until ctx ends, unless
 // GOMEMLIMIT is set. Go collects garbage more often as it nears its own limit. The program therefore
-// stays below the control group's limit. At that limit, the kernel would kill the program.
+// stays below the control group's limit. At that limit, the kernel would throttle or kill the program.
 func followLimit(ctx context.Context, logger *slog.Logger, groupLimit memlimit.Provider) {
 	goLimit := func() (uint64, error) {
 		group, err := groupLimit()

@@ -20,15 +20,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
+	"github.com/mirrormq/mirrormq/internal/host/machine"
 	"github.com/mirrormq/mirrormq/internal/host/starvation"
 )
 
 // Follow releases memory after bursts of load and maintains Go's memory limit, until ctx ends. It
 // affects the whole process, so libraries must not call it.
 func Follow(ctx context.Context, logger *slog.Logger, freed *Freed) {
-	followLimit(ctx, logger, memlimit.FromCgroup)
+	followLimit(ctx, logger, machine.GroupLimit)
 	var g governor
 	starved := starvation.New()
 	for {

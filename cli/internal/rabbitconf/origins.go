@@ -32,7 +32,11 @@ func noCORSOrigins(t *translator, s Setting) {
 	}
 }
 
+// corsMaxAge translates seconds. In advanced.config, "undefined" lets browsers remember nothing.
 func corsMaxAge(value string) (string, string) {
+	if value == "undefined" {
+		return "0s", ""
+	}
 	if _, err := strconv.ParseUint(value, 10, 32); err != nil {
 		return "", "the value is not a number of seconds, so the default applies"
 	}

@@ -183,6 +183,9 @@ func (t *translator) givenListener(plugin string) string {
 func (t *translator) addProtocolSettings() map[string]string {
 	values := map[string]string{}
 	for _, s := range t.protocols {
+		if s.Key == "mqtt.prefetch" && s.Value == "0" { // As in basic.qos, 0 means no limit.
+			s.Value = "infinity"
+		}
 		_, err := protocolconf.Parse(map[string]string{s.Key: s.Value})
 		wrong, isWrong := errors.AsType[*protocolconf.ValueError](err) // The key is known, so only the value can be wrong.
 		switch given := t.given[ProtocolsFlag]; {

@@ -38,15 +38,16 @@ func connectionLimit(t *translator, s Setting) {
 	if t.clustered() {
 		peers = max(len(t.listedNodes()), manyPeers)
 	}
-	value, problem := limit(s.Value)
-	n, _ := strconv.Atoi(value)
-	if _, err := sockets.ShareFiles(peers, 0, n); err != nil {
-		problem = "the default applies instead of " + err.Error()
-	}
-	if problem != "" {
-		t.warn(s, problem)
-	} else {
-		t.set("max-connections", value, s, "")
+	n, notNumber := strconv.Atoi(s.Value)
+	switch _, tooMany := sockets.ShareFiles(peers, 0, max(n, 0)); {
+	case s.Value == "infinity":
+		t.leave(s, "by default, only the open-file limit and the memory limit the connections")
+	case notNumber != nil || n < 1:
+		t.warn(s, "the value is not a number above 0, so the default applies")
+	case tooMany != nil:
+		t.warn(s, "the default applies instead of "+tooMany.Error())
+	default:
+		t.set("max-connections", s.Value, s, "")
 	}
 }
 
@@ -132,13 +133,15 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "definitions.local.path", do: definitionsPath},
 	{key: "definitions.local_path", do: definitionsPath}, // advanced.config has this form.
 	{key: "heartbeat", flag: "heartbeat", into: seconds},
-	{key: "frame_max", flag: "frame-max", into: limit},
-	{key: "channel_max", flag: "channel-max", into: limit},
-	{key: "max_channels_per_connection", flag: "channel-max", into: limit},
+	{key: "frame_max", flag: "frame-max", into: limit("16MiB")},
+	{key: "channel_max", flag: "channel-max", into: limit("65535")},
+	{key: "max_channels_per_connection", flag: "channel-max", into: limit("65535")},
 	{key: "connection_max", do: connectionLimit},
 	{key: "max_connections", do: connectionLimit},
 	{key: "max_message_size", flag: "max-message-size", into: size},
-	{key: "vm_memory_high_watermark.relative", flag: "memory-high-watermark", yields: "vm_memory_high_watermark.absolute"},
+	{key: totalMemory, do: deferRelative},
+	{key: relativeWatermark, do: deferRelative, yields: "vm_memory_high_watermark.absolute"},
+	{key: relativeDiskLimit, do: deferRelative, yields: "disk_free_limit.absolute"},
 	{key: "vm_memory_high_watermark.absolute", flag: "memory-high-watermark", into: size},
 	{key: "disk_free_limit.absolute", flag: "disk-free-limit", into: size},
 	{key: "cluster_formation.classic_config.nodes.*", do: func(t *translator, s Setting) { t.nodes = append(t.nodes, s) }},

@@ -58,6 +58,7 @@ func (t *translator) translate(settings []Setting) Translation {
 	for _, s := range settings {
 		t.add(s)
 	}
+	t.addRelativeLimits()
 	t.addDefaultHTTPS(settings)
 	t.addMetricsTLS()
 	t.addPlugins()
@@ -127,14 +128,15 @@ func (t *translator) addLocalHTTP() {
 
 type translator struct {
 	Translation
-	discovery Setting           // the backend, if the brokers discover each other
-	values    map[string]string // all settings, by key
-	tls       []Setting         // see deferTLS
-	further   []Flag            // see addFurtherListeners
-	nodes     []Setting         // the cluster's nodes
-	seed      []Setting         // the settings about the first user and vhost
-	logins    []Setting         // see addLogins
-	shovels   []Setting         // see addShovels
+	discovery Setting            // the backend, if the brokers discover each other
+	values    map[string]string  // all settings, by key
+	tls       []Setting          // see deferTLS
+	further   []Flag             // see addFurtherListeners
+	nodes     []Setting          // the cluster's nodes
+	seed      []Setting          // the settings about the first user and vhost
+	logins    []Setting          // see addLogins
+	shovels   []Setting          // see addShovels
+	relative  map[string]Setting // see addRelativeLimits
 	// protocols holds the settings for addProtocolSettings.
 	protocols []Setting
 	// certificateLogins is set if clients may log in with a certificate alone.
@@ -316,9 +318,6 @@ func size(value string) (string, string) {
 }
 
 func seconds(value string) (string, string) {
-	if value == "0" {
-		return "", "the broker always offers heartbeats; only clients switch heartbeats off"
-	}
 	if _, err := strconv.ParseUint(value, 10, 16); err != nil {
 		return "", "the value is not a number of seconds, so the default applies"
 	}
@@ -327,6 +326,9 @@ func seconds(value string) (string, string) {
 
 // consumerTimeout translates milliseconds. In advanced.config, "undefined" turns the timeout off.
 func consumerTimeout(value string) (string, string) {
+	if value == "undefined" || value == "false" || value == "infinity" {
+		return "0s", ""
+	}
 	if _, err := strconv.ParseUint(value, 10, 43); err != nil {
 		return "", "the broker has no consumer timeout unless a number of milliseconds is given"
 	}
@@ -372,13 +374,16 @@ func format(value string) (string, string) {
 	return "text", ""
 }
 
-// limit converts a numeric limit. It rejects 0 and infinity, which mean "unlimited" in RabbitMQ.
-func limit(value string) (string, string) {
-	if value == "0" || value == "infinity" {
-		return "", "there is a limit in any case, so the default applies"
+// limit returns the converter of a numeric limit. In RabbitMQ, 0 and infinity mean "no limit", so they give the
+// highest value.
+func limit(highest string) func(string) (string, string) {
+	return func(value string) (string, string) {
+		if value == "0" || value == "infinity" {
+			return highest, ""
+		}
+		if _, err := strconv.ParseUint(value, 10, 63); err != nil {
+			return "", "the value is not a number, so the default applies"
+		}
+		return value, ""
 	}
-	if _, err := strconv.ParseUint(value, 10, 63); err != nil {
-		return "", "the value is not a number, so the default applies"
-	}
-	return value, ""
 }

@@ -74,9 +74,7 @@ func TestUntranslatableSettingsAreListed(t *testing.T) {
 		"default_user = u":                               "no password",
 		"default_user = u\ndefault_pass = encrypted:abc": "encrypted",
 		"vm_memory_high_watermark.absolute = much":       "not a size",
-		"channel_max = 0":                                "a limit in any case",
 		"something.else = 1":                             "no such setting",
-		"heartbeat = 0":                                  "heartbeats",
 	} {
 		flags, left := translate(t, text)
 		found := false

@@ -50,7 +50,7 @@ func TestServeDefaults(t *testing.T) {
 	}
 	if c.Data != "mirrormq-data" || c.AMQP != "127.0.0.1:5672" || c.HTTP != "127.0.0.1:15672" || c.Fsync != "always" ||
 		c.AckQuorum != "majority" || c.Groups != 0 || c.Copies != 0 || c.MaxMessageSize != 16<<20 || c.DiskFreeLimit != 512<<20 ||
-		c.Heartbeat != time.Minute || c.FrameMax != 131072 || c.ChannelMax != 2047 || c.MemoryLimit <= 0 || c.Logger == nil || c.ReplayRate != 32<<20 {
+		c.Heartbeat != time.Minute || c.FrameMax != 131072 || c.ChannelMax != 2047 || c.MemoryLimit <= 0 || c.MemoryShare != 0.4 || c.Logger == nil || c.ReplayRate != 32<<20 {
 		t.Fatalf("the configuration is %+v, want the documented defaults", c)
 	}
 }
@@ -223,7 +223,7 @@ func TestServeRefusesInvalidFlags(t *testing.T) {
 		{"--max-message-size 513MiB", "from 1 B to 512 MiB"},
 		{"--max-message-size 0", "from 1 B"},
 		{"--frame-max 4095", "from 4.0 KiB"},
-		{"--heartbeat 0s", "must be above 0"},
+		{"--heartbeat -1s", "must be from 0"},
 		{"--heartbeat 60", `--heartbeat "60": the unit is missing: write 60s`},
 		{"--groups 1.5", `--groups "1.5": expected a whole number`},
 		{"--groups 0", "at least 1"},
@@ -247,16 +247,16 @@ func TestServeRefusesInvalidFlags(t *testing.T) {
 
 func TestWatermarks(t *testing.T) {
 	for text, want := range map[string]int64{"0.4": 400, "40%": 400, "1": 1000, "100%": 1000, "2MiB": 2 << 20, "5000000": 5_000_000} {
-		if got, err := parseWatermark(text, 1000); err != nil || got != want {
+		if got, _, err := parseWatermark(text, 1000); err != nil || got != want {
 			t.Errorf("parseWatermark(%q) = %d, %v; want %d", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "0", "101%", "-1", "x", "0%", "NaN", "4", "1000KiB"} {
-		if n, err := parseWatermark(text, 1000); err == nil {
+		if n, _, err := parseWatermark(text, 1000); err == nil {
 			t.Errorf("%q was parsed as %d, want an error", text, n)
 		}
 	}
-	if _, err := parseWatermark("0.4", 0); err == nil {
+	if _, _, err := parseWatermark("0.4", 0); err == nil {
 		t.Error("a share of the memory was accepted although the memory size is unknown, want an error")
 	}
 }

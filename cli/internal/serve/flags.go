@@ -77,7 +77,7 @@ func serveFlags() []cli.Flag {
 		text("max-message-size", "16MiB", "largest body: `SIZE` up to 512MiB; the broker needs 16 times as much memory"),
 		text("memory-high-watermark", "0.4", "block publishers above this `SHARE` of the machine's or the cgroup's memory, or above a size (2GiB)"),
 		text("disk-free-limit", "512MiB", "block publishers when less than `SIZE` is free"),
-		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients"),
+		duration("heartbeat", time.Minute, "heartbeat `TIME` offered to clients; 0s for none"),
 		duration("consumer-timeout", 0, "longest `TIME` that a consumer may hold a message, unless the consumer, its queue or a policy sets a time; 0s for no limit"),
 		text("subscriber-limit", "auto", "disconnect a subscriber of MQTT, STOMP or AMQP 1.0 if more than `SIZE` waits in memory for it; auto for the furthest behind when memory runs short; 0 for no limit"),
 		text("replay-rate", "32MiB", "while queues get messages, the replays of streams share `SIZE` a second for each processor; 0 for no limit"),
@@ -151,7 +151,7 @@ func eventFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "prometheus-per-object", EnvVars: envName("prometheus-per-object"), Usage: "serve a series for each queue, channel and connection at /metrics of --prometheus"},
 		&cli.BoolFlag{
-			Name: "prometheus-login", EnvVars: envName("prometheus-login"), DefaultText: "on, unless another flag --prometheus… is given",
+			Name: "prometheus-login", EnvVars: envName("prometheus-login"), Value: true, DefaultText: "on, unless another flag --prometheus… is given",
 			Usage: "at --prometheus, serve the names of queues, links and clients only after a login",
 		},
 		&cli.BoolFlag{Name: "event-exchange", EnvVars: envName("event-exchange"), Usage: "publish events to the exchange amq.rabbitmq.event"},
@@ -300,7 +300,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	var err error
 	config.Logger, err = newLogger(c)
 	refuse(err)
-	config.MemoryLimit, err = parseWatermark(c.String("memory-high-watermark"), machine.Memory())
+	config.MemoryLimit, config.MemoryShare, err = parseWatermark(c.String("memory-high-watermark"), machine.Memory())
 	refuse(setting.AboutFlag("memory-high-watermark", err))
 	var frameMax int64
 	for _, size := range []struct {
@@ -333,6 +333,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 	config.DiskFreeLimit = max(config.DiskFreeLimit, 1) // The broker would replace 0 by its default.
 	config.SubscriberLimit, err = parseSubscriberLimit(c.String("subscriber-limit"))
 	refuse(err)
+	config.Heartbeat = cmp.Or(config.Heartbeat, broker.NoHeartbeat)
 	config.ReplayRate = cmp.Or(config.ReplayRate, -1)
 	config.AdminUser, config.AdminPassword, err = firstAdmin(c)
 	refuse(err)
@@ -408,7 +409,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
 		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
-	for _, flag := range []string{"heartbeat", "fsync-interval", "stop-timeout", "http-session-time", "memory-queue-grace"} {
+	for _, flag := range []string{"fsync-interval", "stop-timeout", "http-session-time", "memory-queue-grace"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
 			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}
@@ -438,27 +439,28 @@ func oneOf(flag, value string, allowed ...string) error {
 // minWatermark is the smallest accepted memory limit. Every broker needs more than this.
 const minWatermark = 1 << 20
 
-// parseWatermark parses a share of memory (0.4, 40%) or a size, and returns the limit in bytes.
-func parseWatermark(s string, total int64) (int64, error) {
+// parseWatermark parses a share of memory (0.4, 40%) or a size, and returns the limit in bytes. The share is 0 for a
+// size.
+func parseWatermark(s string, total int64) (bytes int64, share float64, _ error) {
 	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
 	if share, err := strconv.ParseFloat(text, 64); err == nil && (percent || share <= 1) {
 		if percent {
 			share /= 100
 		}
 		if !(share > 0 && share <= 1) {
-			return 0, exit.Usagef("--memory-high-watermark %s: a share must be above 0 and at most 1", s)
+			return 0, 0, exit.Usagef("--memory-high-watermark %s: a share must be above 0 and at most 1", s)
 		}
 		if total == 0 {
-			return 0, exit.Errorf(exit.Usage, "give a size: --memory-high-watermark 2GiB", "cannot find out how much memory this machine has")
+			return 0, 0, exit.Errorf(exit.Usage, "give a size: --memory-high-watermark 2GiB", "cannot find out how much memory this machine has")
 		}
-		return int64(share * float64(total)), nil
+		return int64(share * float64(total)), share, nil
 	}
 	// A user may write 4 when meaning the share 0.4. The limit must not become 4 bytes then.
 	n, err := bytesize.Parse(s)
 	if err != nil || n < minWatermark {
-		return 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)
+		return 0, 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)
 	}
-	return n, nil
+	return n, 0, nil
 }
 
 func newLogger(c *cli.Context) (*slog.Logger, error) {

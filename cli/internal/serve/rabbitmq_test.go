@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
@@ -232,5 +234,21 @@ func TestTheClusterNameAndTheDefaultQueueTypeCount(t *testing.T) {
 	s.End(t)
 	if log := s.Stderr.String(); strings.Contains(log, "does not have this plugin") {
 		t.Errorf("want no warning of the federation plugins: %s", log)
+	}
+}
+
+func TestRabbitMQsValuesForNoLimitAreOfferedToClients(t *testing.T) {
+	dir := rabbitDirectory(t, map[string]string{
+		"rabbitmq.conf":   "heartbeat = 0\nchannel_max = 0\nframe_max = 0",
+		"advanced.config": "[{rabbitmq_web_stomp_examples, [{listener, [{port, 15670}]}]}].",
+	})
+	s := clitest.ServeAt(t, t.TempDir(), "--rabbitmq-config", dir)
+	defer s.End(t)
+	// A client without wishes of its own takes what the broker offers.
+	c, err := amqp091.DialConfig(s.AMQP+"?heartbeat=0", amqp091.Config{ChannelMax: 65535, FrameSize: amqp091.FrameSizeUnlimited})
+	testsupport.Must(t, err)
+	defer c.Close()
+	if got := c.Config; got.Heartbeat != 0 || got.FrameSize != 16<<20 || got.ChannelMax != 65535 {
+		t.Errorf("the heartbeat, frame size and channels are %v, %d and %d, want 0s, 16 MiB and 65535", got.Heartbeat, got.FrameSize, got.ChannelMax)
 	}
 }

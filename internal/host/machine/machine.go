@@ -4,9 +4,18 @@ package machine
 import "github.com/KimMachineGun/automemlimit/memlimit"
 
 // Memory returns the available memory in bytes, or 0 if unknown. That is the machine's memory or
-// the lowest limit of the process's control groups, whichever is less. The kernel kills a process
-// that exceeds this amount.
-func Memory() int64 { return smallest(memlimit.FromSystem, memlimit.FromCgroup) }
+// GroupLimit, whichever is less. It reads the limits anew at each call.
+func Memory() int64 { return smallest(memlimit.FromSystem, GroupLimit) }
+
+// GroupLimit returns the lowest memory limit of the process's control groups, or memlimit.ErrNoLimit. The kernel kills
+// a process at memory.max. From memory.high on it throttles the process, which for a broker is as bad.
+func GroupLimit() (uint64, error) {
+	least := smallest(memlimit.FromCgroup, func() (uint64, error) { return throttleLimit("/proc") })
+	if least == 0 {
+		return 0, memlimit.ErrNoLimit
+	}
+	return uint64(least), nil
+}
 
 // smallest returns the lowest limit, ignoring sources that fail or have no limit.
 func smallest(sources ...memlimit.Provider) int64 {

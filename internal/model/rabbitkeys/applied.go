@@ -118,15 +118,15 @@ var applied = []Row{
 	},
 
 	// Limits and defaults
-	{keys: "heartbeat", Note: "`--heartbeat`, except for 0"},
-	{keys: "frame_max", Note: "`--frame-max`, except for 0"},
-	{keys: "channel_max max_channels_per_connection@4.3", Note: "`--channel-max`, except for 0"},
+	{keys: "heartbeat", Note: "`--heartbeat`"},
+	{keys: "frame_max", Note: "`--frame-max`; 0 offers 16 MiB"},
+	{keys: "channel_max max_channels_per_connection@4.3", Note: "`--channel-max`; 0 offers 65535"},
 	{keys: "connection_max max_connections@4.3", Note: "`--max-connections`, which counts all protocols"},
 	{keys: "max_message_size", Note: "`--max-message-size`"},
 	{keys: "consumer_timeout", Note: "`--consumer-timeout`"},
 	{keys: "default_queue_type", Note: "`--default-queue-type`"},
-	{keys: "vm_memory_high_watermark.{absolute,relative}", Note: "`--memory-high-watermark`"},
-	{keys: "disk_free_limit.absolute", Note: "`--disk-free-limit`"},
+	{keys: "vm_memory_high_watermark.{absolute,relative} total_memory_available_override_value", Note: "`--memory-high-watermark`"},
+	{keys: "disk_free_limit.{absolute,relative}", Note: "`--disk-free-limit`"},
 
 	// The cluster
 	{keys: "cluster_name", Note: "`--cluster-name`"},

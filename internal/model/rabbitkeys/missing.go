@@ -204,11 +204,6 @@ var missing = []Row{
 		others: "default_policies.*",
 		Note:   "set an operator policy after creating the vhost",
 	},
-	{keys: "total_memory_available_override_value", Note: "write memory-high-watermark as a size"},
-	{
-		keys: "disk_free_limit.relative",
-		Note: "write disk-free-limit as a size: multiply the machine's memory by this number",
-	},
 	{
 		keys: "stomp.max_frame_size",
 		Note: "max-message-size limits a frame with content-length, and others may have 4 MiB",

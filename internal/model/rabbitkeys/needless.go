@@ -264,6 +264,7 @@ var needless = []Row{
 		others: "federation.*",
 		Note:   tuned,
 	},
+	{others: "web_{mqtt,stomp}_examples.*", Note: "the broker opens no port for example pages"},
 	{others: "shovel.defaults.*", Note: "as in RabbitMQ 4, this has no effect"},
 	{
 		keys:   "amqp1_0.{convert_amqp091_headers_to_app_props,convert_app_props_to_amqp091_headers,protocol_strict_mode}@3.13",

@@ -41,8 +41,12 @@ func (s *Source) Adjust(ctx context.Context, to apitypes.Settings) error {
 			return err
 		}
 	}
-	if to.MemoryLimit != nil {
-		s.Alarms.SetMemoryLimit(bytesOf(to.MemoryLimit))
+	switch limit := to.MemoryLimit; {
+	case limit == nil:
+	case limit.Bytes == 0:
+		s.Alarms.SetMemoryLimit(bytesOf(limit), limit.OfMemory)
+	default:
+		s.Alarms.SetMemoryLimit(bytesOf(limit), 0)
 	}
 	if to.DiskFreeLimit != nil {
 		s.Alarms.SetDiskFreeLimit(bytesOf(to.DiskFreeLimit))

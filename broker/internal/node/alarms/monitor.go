@@ -47,7 +47,10 @@ type Config struct {
 	// MemoryLimit is the maximum memory use. DiskFreeLimit is the minimum free disk space. Both are
 	// in bytes.
 	MemoryLimit, DiskFreeLimit int64
-	Log                        *log.Log
+	// MemoryShare, unless it is 0, keeps MemoryLimit at that share of Memory, which returns the available bytes.
+	MemoryShare float64
+	Memory      func() int64
+	Log         *log.Log
 	// FreeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
 	FreeSpace func()
 	// MemoryUses returns the memory of the queues on this broker. It leaves out the groups that don't
@@ -63,11 +66,12 @@ type Config struct {
 // Monitor measures memory and free disk space.
 type Monitor struct {
 	Config
-	memory, disk               atomic.Bool        // whether each alarm is on
-	delaysReserve              atomic.Bool        // see DelayReserve
-	usedMemory, freeDisk       atomic.Int64       // in bytes, at the last check
-	memoryLimit, diskFreeLimit atomic.Int64       // the limits in force; Config has the initial ones
-	checks                     chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
+	memory, disk         atomic.Bool        // whether each alarm is on
+	delaysReserve        atomic.Bool        // see DelayReserve
+	usedMemory, freeDisk atomic.Int64       // in bytes, at the last check
+	memoryLimit          watermark          // Config has the initial value
+	diskFreeLimit        atomic.Int64       // likewise
+	checks               chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
 	// Only the goroutine that runs Watch uses the fields below.
 	freedAt     time.Time // when Config.FreeSpace was last called
 	memoryCheck memoryCheck
@@ -76,13 +80,13 @@ type Monitor struct {
 // New returns a monitor. It measures nothing until Watch is called.
 func New(c Config) *Monitor {
 	m := &Monitor{Config: c, checks: make(chan chan struct{})}
-	m.memoryLimit.Store(c.MemoryLimit)
+	m.memoryLimit.set(c.MemoryLimit, c.MemoryShare)
 	m.diskFreeLimit.Store(c.DiskFreeLimit)
 	return m
 }
 
-// SetMemoryLimit changes the maximum memory use, in bytes.
-func (m *Monitor) SetMemoryLimit(bytes int64) { m.memoryLimit.Store(bytes) }
+// SetMemoryLimit changes Config.MemoryLimit and Config.MemoryShare.
+func (m *Monitor) SetMemoryLimit(bytes int64, share float64) { m.memoryLimit.set(bytes, share) }
 
 // SetDiskFreeLimit changes the minimum free disk space, in bytes.
 func (m *Monitor) SetDiskFreeLimit(bytes int64) { m.diskFreeLimit.Store(bytes) }
@@ -225,6 +229,9 @@ func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
 
 // check measures memory and disk, and reports whether an alarm was raised or cleared.
 func (m *Monitor) check() (changed bool) {
+	if m.memoryLimit.follow(m.Memory) {
+		m.Logger.Info("the available memory has changed, and the watermark follows it", "watermark", m.memoryLimit.Load())
+	}
 	limit := m.memoryLimit.Load()
 	if m.Backlogs != nil {
 		limit += m.Backlogs.Relieve(limit, memoryInUse, m.collect)

@@ -1,0 +1,61 @@
+package machine
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+	"github.com/prometheus/procfs"
+)
+
+// throttleLimit returns the lowest memory.high of the process's control group and its ancestors. Package memlimit reads
+// only memory.max. The argument is the directory of the file system proc.
+func throttleLimit(proc string) (uint64, error) {
+	dirs, err := groupDirectories(proc)
+	if err != nil {
+		return 0, err
+	}
+	var limits []uint64
+	for _, dir := range dirs {
+		text, _ := os.ReadFile(filepath.Join(dir, "memory.high")) // A missing file sets no limit, and neither does "max".
+		if n, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 63); err == nil {
+			limits = append(limits, n)
+		}
+	}
+	if len(limits) == 0 {
+		return 0, memlimit.ErrNoLimit
+	}
+	return slices.Min(limits), nil
+}
+
+// groupDirectories returns the directories of the process's group of cgroup v2, and of its ancestors that are mounted.
+func groupDirectories(proc string) (dirs []string, _ error) {
+	system, err := procfs.NewFS(proc)
+	if err != nil {
+		return nil, err
+	}
+	self, err := system.Self()
+	if err != nil {
+		return nil, err
+	}
+	groups, err := self.Cgroups()
+	unified := slices.IndexFunc(groups, func(g procfs.Cgroup) bool { return g.HierarchyID == 0 })
+	if unified < 0 {
+		return nil, err
+	}
+	mounts, err := self.MountInfo()
+	for _, m := range mounts {
+		below, unrelated := filepath.Rel(m.Root, groups[unified].Path)
+		if m.FSType != "cgroup2" || unrelated != nil || !filepath.IsLocal(below) {
+			continue
+		}
+		for ; below != "."; below = filepath.Dir(below) {
+			dirs = append(dirs, filepath.Join(m.MountPoint, below))
+		}
+		dirs = append(dirs, m.MountPoint)
+	}
+	return dirs, err
+}
