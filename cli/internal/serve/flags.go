@@ -103,7 +103,11 @@ func serveFlags() []cli.Flag {
 	return append(flags, &cli.BoolFlag{Name: "check", Usage: "say what the broker would do, or what is wrong, and change nothing"})
 }
 
+// natsFlags returns the flags for an external NATS cluster.
 func natsFlags() []cli.Flag {
+	text := func(name, value, use string) cli.Flag {
+		return &cli.StringFlag{Name: name, EnvVars: envName(name), Value: value, Usage: use}
+	}
 	return []cli.Flag{
 		text("nats", "", "use the external NATS cluster at `URL` as the backbone; a comma-separated list names several of its servers"),
 		text("nats-creds", "", "log in at --nats with the credentials file at `PATH`, which holds a user's JWT and seed"),
@@ -434,33 +438,6 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 // oneOf checks that a flag has one of the allowed keywords.
 func oneOf(flag, value string, allowed ...string) error {
 	return setting.AboutFlag(flag, cmdline.OneOf(flag, value, allowed...))
-}
-
-// minWatermark is the smallest accepted memory limit. Every broker needs more than this.
-const minWatermark = 1 << 20
-
-// parseWatermark parses a share of memory (0.4, 40%) or a size, and returns the limit in bytes. The share is 0 for a
-// size.
-func parseWatermark(s string, total int64) (bytes int64, share float64, _ error) {
-	text, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
-	if share, err := strconv.ParseFloat(text, 64); err == nil && (percent || share <= 1) {
-		if percent {
-			share /= 100
-		}
-		if !(share > 0 && share <= 1) {
-			return 0, 0, exit.Usagef("--memory-high-watermark %s: a share must be above 0 and at most 1", s)
-		}
-		if total == 0 {
-			return 0, 0, exit.Errorf(exit.Usage, "give a size: --memory-high-watermark 2GiB", "cannot find out how much memory this machine has")
-		}
-		return int64(share * float64(total)), share, nil
-	}
-	// A user may write 4 when meaning the share 0.4. The limit must not become 4 bytes then.
-	n, err := bytesize.Parse(s)
-	if err != nil || n < minWatermark {
-		return 0, 0, exit.Usagef("--memory-high-watermark %q: write a share such as 0.4, or a size such as 2GiB", s)
-	}
-	return n, 0, nil
 }
 
 func newLogger(c *cli.Context) (*slog.Logger, error) {
