@@ -29,8 +29,8 @@ import (
 const (
 	// MaxMessageSizeLimit is the largest value of Config.MaxMessageSize.
 	MaxMessageSizeLimit = 512 << 20
-	// MinClusterSecret is the recommended minimum length of a new cluster's secret, in bytes. A
-	// shorter secret works, but causes a warning.
+	// MinClusterSecret is the minimum length of a new cluster's secret, in bytes. An existing
+	// cluster works with a shorter one, and warns.
 	MinClusterSecret = membership.MinSecret
 )
 
@@ -207,7 +207,7 @@ type Config struct {
 	// and serves no clients. From then on the data directory has the role, which a promotion or a switch changes.
 	Standby bool
 	// Backbone is the address on which this broker listens for the other brokers. Default: this
-	// broker's address in Cluster, or 0.0.0.0:6222 if Join is set.
+	// broker's address in Cluster, or :6222 if Join is set.
 	Backbone string
 	// ClusterSecret is shared by the brokers. A broker without it can't connect.
 	ClusterSecret string
@@ -298,7 +298,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.FrameMax, 131072)
 	setDefault(&c.ChannelMax, 2047)
 	if len(c.Join) > 0 {
-		setDefault(&c.Backbone, "0.0.0.0:6222")
+		setDefault(&c.Backbone, ":6222")
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -46,7 +46,7 @@ func (c Config) withDiscovered() (Config, error) {
 		c.Cluster[c.Name[:inName]+other+c.Name[inName+len(label):]] = net.JoinHostPort(other+host[len(label):], port)
 	}
 	setDefault(&c.Founders, foundersAll)
-	setDefault(&c.Backbone, net.JoinHostPort("0.0.0.0", port))
+	setDefault(&c.Backbone, ":"+port)
 	return c, nil
 }
 

@@ -27,12 +27,12 @@ const user = 65532
 // containerd stores the name unchanged, but its clients look up short names under docker.io.
 const imageName = "localhost/mirrormq"
 
-// The broker listens on all of the container's interfaces. The container's network controls access.
+// The broker listens on all of the container's interfaces, with IPv4 and IPv6. The container's network controls access.
 // The user hasn't asked for the metrics port, so that port names nothing without a login.
 const imageConfiguration = `data: /var/lib/mirrormq
-amqp: 0.0.0.0:5672
-http: 0.0.0.0:15672
-prometheus: 0.0.0.0:15692
+amqp: ":5672"
+http: ":15672"
+prometheus: ":15692"
 prometheus-login: true
 `
 

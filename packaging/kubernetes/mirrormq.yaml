@@ -110,16 +110,16 @@ spec:
             - serve
             - --name=$(POD_NAME)
             - --data=/var/lib/mirrormq
-            - --amqp=0.0.0.0:5672
-            - --http=0.0.0.0:15672
-            - --prometheus=0.0.0.0:15692
-            # - --stomp=0.0.0.0:61613
-            # - --web-stomp=0.0.0.0:15674
-            # - --mqtt=0.0.0.0:1883
-            # - --web-mqtt=0.0.0.0:15675
-            # - --stream=0.0.0.0:5552
-            # - --web-amqp=0.0.0.0:15678
-            - --backbone=0.0.0.0:6222
+            - --amqp=:5672
+            - --http=:15672
+            - --prometheus=:15692
+            # - --stomp=:61613
+            # - --web-stomp=:15674
+            # - --mqtt=:1883
+            # - --web-mqtt=:15675
+            # - --stream=:5552
+            # - --web-amqp=:15678
+            - --backbone=:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
             - --discover=$(POD_NAME).mirrormq-brokers.$(POD_NAMESPACE).svc:6222
             # Keep this equal to replicas.

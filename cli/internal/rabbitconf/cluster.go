@@ -127,7 +127,7 @@ func (t *translator) addBackbone(nodes []string) {
 }
 
 func (t *translator) listenForNodes(port string) {
-	t.set("backbone", net.JoinHostPort(cmp.Or(t.values[distributionHost], "0.0.0.0"), port), Setting{}, "the address for RabbitMQ's other nodes")
+	t.set("backbone", net.JoinHostPort(t.values[distributionHost], port), Setting{}, "the address for RabbitMQ's other nodes")
 }
 
 // addSecret makes the Erlang cookie the cluster's secret. An error names the setting that needs the secret.

@@ -60,9 +60,9 @@ var installations = map[string]struct {
 	files files
 	want  []string
 }{
-	"nothing":          {files{}, []string{"--amqp=0.0.0.0:5672", "--http=127.0.0.1:15672", "--prometheus=-", "--name=rabbit@", "!guest", "!harmless"}},
+	"nothing":          {files{}, []string{"--amqp=:5672", "--http=127.0.0.1:15672", "--prometheus=-", "--name=rabbit@", "!guest", "!harmless"}},
 	"plugins":          {files{"enabled_plugins": "\ufeff[rabbitmq_shovel_management,\r\n rabbitmq_prometheus, rabbitmq_sharding].\r\n"}, []string{"--http=0.0.0.0:15672", "--prometheus=0.0.0.0:15692", "notable enabled_plugins line 2, rabbitmq_sharding"}},
-	"second listener":  {files{conf: "listeners.tcp.a = 1\nlisteners.tcp.b = 2"}, []string{"--amqp=0.0.0.0:1,0.0.0.0:2", "!notable"}},
+	"second listener":  {files{conf: "listeners.tcp.a = 1\nlisteners.tcp.b = 2"}, []string{"--amqp=:1,:2", "!notable"}},
 	"http headers":     {files{conf: "management.csp.policy = a\nmanagement.headers.frame_options = DENY"}, []string{"notable rabbitmq.conf line 1", "notable rabbitmq.conf line 2"}},
 	"plugins file":     {files{"p": "[rabbitmq_management].", "RABBITMQ_ENABLED_PLUGINS_FILE": "p"}, []string{"--http=0.0.0.0:15672"}},
 	"broken plugins":   {files{"enabled_plugins": "rabbitmq_management"}, []string{"error enabled_plugins: line 1: want a list"}},
@@ -94,7 +94,7 @@ var installations = map[string]struct {
 	"data elsewhere":   {files{"RABBITMQ_MNESIA_BASE": "/data", "--data": "/database"}, []string{"notable RABBITMQ_MNESIA_BASE"}},
 	"definitions":      {files{conf: "management.load_definitions = /d", "RABBITMQ_DEFAULT_USER": "a"}, []string{"--load-definitions=/d", "--no-guest=true", "!--admin", "notable RABBITMQ_DEFAULT_USER"}},
 
-	"shell":         {files{shell: "# c\nulimit -n 9\nN=a\nexport NODENAME=\"$N@${N}\"'$x' # c\nRABBITMQ_NODE_PORT=1\nX=$(date)"}, []string{"--name=a@a$x", "--amqp=0.0.0.0:1", "!risky"}},
+	"shell":         {files{shell: "# c\nulimit -n 9\nN=a\nexport NODENAME=\"$N@${N}\"'$x' # c\nRABBITMQ_NODE_PORT=1\nX=$(date)"}, []string{"--name=a@a$x", "--amqp=:1", "!risky"}},
 	"shell host":    {files{shell: "NODENAME=n@$(hostname -s)"}, []string{"--name=n@", "!$", "!risky"}},
 	"shell list":    {files{shell: "export A=1 NODENAME=a\nulimit -n 9; NODE_PORT=1\nB=1; . /more"}, []string{"risky rabbitmq-env.conf line 1", "risky rabbitmq-env.conf line 2", "risky rabbitmq-env.conf line 3"}},
 	"shell unknown": {files{shell: "P=$(cat /p)\nDEFAULT_PASS=$P"}, []string{"risky rabbitmq-env.conf line 2", "!cat"}},
@@ -120,7 +120,7 @@ var installations = map[string]struct {
 	},
 	"risky arguments": {files{arguments: "-rabbit auth_backends '[rabbit_auth_backend_amqp]'"}, []string{"risky " + arguments + ", auth_backends.1"}},
 
-	"cluster":         {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", ".erlang.cookie": "C\n"}, []string{"--name=rabbit@b", "--cluster=rabbit@a=a:25672,rabbit@b=b:25672", "--backbone=0.0.0.0:25672", "--cluster-secret=C\n"}},
+	"cluster":         {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", ".erlang.cookie": "C\n"}, []string{"--name=rabbit@b", "--cluster=rabbit@a=a:25672,rabbit@b=b:25672", "--backbone=:25672", "--cluster-secret=C\n"}},
 	"cookie argument": {files{conf: nodes, "RABBITMQ_NODENAME": "rabbit@b", arguments: "-setcookie C -proto_dist inet_tls"}, []string{"--cluster-secret=C\n", "risky " + arguments + ", -proto_dist"}},
 	"discovery":       {files{conf: discovery}, []string{"error rabbitmq.conf line 1", "set cluster_formation.target_cluster_size_hint"}},
 	"pods from 0":     {files{conf: "cluster_formation.k8s.ordinal_start = 0"}, []string{"!risky"}},

@@ -9,6 +9,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 )
 
+// defaultHost returns the host of a listener for which RabbitMQ's settings name only a port. RabbitMQ then opens only
+// IPv4 for HTTP and WebSockets, and also IPv6 for its other protocols.
+func defaultHost(flag string) string {
+	if strings.HasPrefix(flag, "http") || strings.HasPrefix(flag, "prometheus") || strings.HasPrefix(flag, "web-") {
+		return "0.0.0.0"
+	}
+	return ""
+}
+
 // addFurtherListeners adds a protocol's other addresses to its flag, if the first one is open.
 func (t *translator) addFurtherListeners() {
 	for _, further := range t.further {
@@ -45,7 +54,7 @@ func (t *translator) whyNotListen(f Flag) string {
 			}
 		}
 	}
-	if t.installation == nil || net.ParseIP(host).IsUnspecified() {
+	if t.installation == nil || host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))

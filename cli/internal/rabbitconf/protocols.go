@@ -132,7 +132,7 @@ func (t *translator) addProtocols() {
 	for _, p := range protocolPlugins {
 		enabling, enabled := t.enabling(p)
 		if enabled && !t.has(p.plain) && !t.hasKeyBelow(p.name+".listeners.tcp.") {
-			t.set(p.plain, "0.0.0.0:"+p.port, enabling, "the default of rabbitmq_"+p.name+": other machines can connect too")
+			t.set(p.plain, defaultHost(p.plain)+":"+p.port, enabling, "the default of rabbitmq_"+p.name+": other machines can connect too")
 		}
 		for _, flag := range []string{p.plain, p.secure} {
 			f, found := t.take(flag)

@@ -21,8 +21,8 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 		files files
 		want  string // texts between |; one after ! must be absent
 	}{
-		"stomp":           {files{plugins: stomp}, "--stomp=0.0.0.0:61613|!--web-stomp|!notable"},
-		"web":             {files{plugins: web}, "--stomp=0.0.0.0:61613|--web-stomp=0.0.0.0:15674|!notable"},
+		"stomp":           {files{plugins: stomp}, "--stomp=:61613|!--web-stomp|!notable"},
+		"web":             {files{plugins: web}, "--stomp=:61613|--web-stomp=0.0.0.0:15674|!notable"},
 		"no plugin":       {files{conf: stomps + webs + "stomp.listeners.tcp.1 = 1\nweb_stomp.port = 2"}, "!--stomp|!--web|!--tls|rabbitmq_stomp is not enabled"},
 		"addresses":       {files{plugins: web, conf: "stomp.listeners.tcp.1 = ::1:1\nweb_stomp.tcp.port = 2\nweb_stomp.port = 3\nweb_stomp.tcp.ip = 10.0.0.1"}, "--stomp=[::1]:1|--web-stomp=10.0.0.1:2"},
 		"none":            {files{plugins: web, conf: "stomp.listeners.tcp = none\nweb_stomp.tcp.listener = none"}, "--stomp=-|--web-stomp=-"},
@@ -36,7 +36,7 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 		"proxy for all":   {files{plugins: stomp, conf: "stomp.proxy_protocol = true\nproxy_protocol = true"}, "--stomp=|--proxy-from="},
 		"proxy given":     {files{plugins: stomp, conf: "stomp.proxy_protocol = true", "--proxy-from": "10.0.0.1"}, "--stomp="},
 		"given":           {files{conf: "stomp.default_user = u", "--stomp": ":1"}, "--protocols=|!--stomp="},
-		"tls":             {files{plugins: stomp, conf: stomps + verify}, "--stomp=|--stomps=0.0.0.0:61614|--tls-cert=|--tls-client-ca="},
+		"tls":             {files{plugins: stomp, conf: stomps + verify}, "--stomp=|--stomps=:61614|--tls-cert=|--tls-client-ca="},
 		"tls logins":      {files{plugins: stomp, conf: stomps + verify + "ssl_options.fail_if_no_peer_cert = false\nstomp.ssl_cert_login = true"}, "--tls-client-optional=true"},
 		"weaker tls":      {files{plugins: stomp, conf: stomps + verify + "ssl_options.crl_check = maybe"}, "!--stomps|!--tls|ssl_options.crl_check can't be applied"},
 		"no certificate":  {files{plugins: stomp, conf: "stomp.listeners.ssl.1 = 1"}, "!--stomps|lacks a certfile"},
@@ -45,8 +45,8 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 		"web tls":         {files{plugins: web, conf: webs}, "--web-stomps=0.0.0.0:15673|--tls-cert=" + cert},
 		"web beside":      {files{plugins: web, conf: webs + amqps + "ssl_options.keyfile = /k"}, `--web-stomps=|--tls-cert=/amqp.pem|"web_stomp.ssl.certfile":|!notable`},
 		"weaker web tls":  {files{plugins: web, conf: webs + "web_stomp.ssl.ciphers.1 = RC4-MD5"}, "!--web-stomps|--web-stomp=|!--tls"},
-		"stream":          {files{plugins: "[rabbitmq_stream_management].", conf: "stream.advertised_host = a\nstream.initial_credits = 1"}, `--stream=0.0.0.0:5552|{"stream.advertised_host":"a"}|!notable`},
-		"streams":         {files{plugins: "[rabbitmq_stream].", conf: own(amqpTLS) + "stream.listeners.tcp = none\nstream.listeners.ssl.1 = 5551"}, "--stream=-|--streams=0.0.0.0:5551|--tls-cert="},
+		"stream":          {files{plugins: "[rabbitmq_stream_management].", conf: "stream.advertised_host = a\nstream.initial_credits = 1"}, `--stream=:5552|{"stream.advertised_host":"a"}|!notable`},
+		"streams":         {files{plugins: "[rabbitmq_stream].", conf: own(amqpTLS) + "stream.listeners.tcp = none\nstream.listeners.ssl.1 = 5551"}, "--stream=-|--streams=:5551|--tls-cert="},
 		"no stream":       {files{plugins: stomp, conf: "stream.listeners.tcp.1 = 1"}, "!--stream|rabbitmq_stream is not enabled"},
 		"terms": {files{plugins: web, terms: `[{rabbitmq_stomp, [{tcp_listeners, [{"127.0.0.1", 1}]}, {default_user, [{login, "u"}, {passcode, "p"}]}]},
 			{rabbitmq_web_stomp, [{tcp_config, []}]}].`}, `--stomp=127.0.0.1:1|--web-stomp=-|{"stomp.default_pass":"p","stomp.default_user":"u"}`},
@@ -56,7 +56,7 @@ func TestProtocolPluginsOpenTheirListenersOnlyIfThatIsSafe(t *testing.T) {
 }
 
 func TestAFileAloneOpensOnlyTheListenersThatItNames(t *testing.T) {
-	wantTranslation(t, "stomp.listeners.tcp.default = 61000", "stomp", "0.0.0.0:61000", "")
+	wantTranslation(t, "stomp.listeners.tcp.default = 61000", "stomp", ":61000", "")
 	wantTranslation(t, "stomp.default_vhost = v", "stomp", "", "")
 }
 
@@ -93,7 +93,7 @@ func TestWebAMQPOpensItsListenersOnlyWithItsPlugin(t *testing.T) {
 }
 
 func TestMQTTOpensItsListenersOnlyIfThatIsSafe(t *testing.T) {
-	const open, closed = "--mqtt=0.0.0.0:1883|--web-mqtt=0.0.0.0:15675|", "!--mqtt|!--web-mqtt|"
+	const open, closed = "--mqtt=:1883|--web-mqtt=0.0.0.0:15675|", "!--mqtt|!--web-mqtt|"
 	issued := testcert.NewAuthority(t).Issue("broker")
 	own := func(prefix string) string {
 		return prefix + "certfile = " + issued.CertFile + "\n" + prefix + "keyfile = " + issued.KeyFile + "\n"
@@ -106,7 +106,7 @@ func TestMQTTOpensItsListenersOnlyIfThatIsSafe(t *testing.T) {
 		"defaults":      {files{}, open + "!--stomp|!notable"},
 		"no web":        {files{"enabled_plugins": "[rabbitmq_mqtt]."}, "--mqtt=|!--web-mqtt|!notable"},
 		"no plugin":     {files{"enabled_plugins": "[].", conf: "mqtt.listeners.tcp.1 = 1"}, closed + "rabbitmq_mqtt is not enabled"},
-		"tls":           {files{conf: mqtts + "ssl_options.fail_if_no_peer_cert = false\nmqtt.ssl_cert_login = true"}, "--mqtts=0.0.0.0:8883|--tls-client-ca=|--tls-client-optional=true"},
+		"tls":           {files{conf: mqtts + "ssl_options.fail_if_no_peer_cert = false\nmqtt.ssl_cert_login = true"}, "--mqtts=:8883|--tls-client-ca=|--tls-client-optional=true"},
 		"web tls":       {files{conf: own("web_mqtt.ssl.") + "web_mqtt.ssl.ip = 10.0.0.1"}, "--web-mqtts=10.0.0.1:15676|--tls-cert="},
 		"client ids":    {files{conf: mqtts + "mqtt.ssl_cert_client_id_from = distinguished_name"}, closed + "mqtt.ssl_cert_client_id_from can't be applied"},
 		"annotation":    {files{conf: "mqtt.message_interceptors.incoming.set_client_id_annotation.enabled = true"}, closed + "forge"},

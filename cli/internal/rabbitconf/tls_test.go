@@ -45,8 +45,8 @@ func TestTLSOptionsAndListenersReachTheBroker(t *testing.T) {
 				{"b.example", [{certfile, "/missing"}]}]}`)},
 			`"ssl_options.sni_hosts.a.example.certfile"|!"ssl_options.sni_hosts.b|open /missing`,
 		},
-		"both wildcards":  {files{conf: "listeners.tcp.1 = 127.0.0.1:1\nlisteners.tcp.2 = 1\nlisteners.tcp.3 = :::1"}, "--amqp=0.0.0.0:1\n|!notable"},
-		"a taken port":    {files{conf: "listeners.tcp.1 = 1\nlisteners.tcp.2 = 15672"}, "--amqp=0.0.0.0:1\n|http has its port"},
+		"both wildcards":  {files{conf: "listeners.tcp.1 = 127.0.0.1:1\nlisteners.tcp.2 = 1\nlisteners.tcp.3 = :::1"}, "--amqp=:1\n|!notable"},
+		"a taken port":    {files{conf: "listeners.tcp.1 = 1\nlisteners.tcp.2 = 15672"}, "--amqp=:1\n|http has its port"},
 		"shared metrics":  {files{conf: "prometheus.tcp.port = 15672"}, "--prometheus=-|http has its port"},
 		"proxied streams": {files{terms: "[{rabbitmq_stream, [{proxy_protocol, true}]}]."}, `--stream=|{"amqp.proxy_protocol":"false","stream.proxy_protocol":"true"}`},
 	} {

@@ -71,7 +71,7 @@ func (t *translator) translate(settings []Setting) Translation {
 		t.set("amqp", "-", settings[i], "RabbitMQ had no TCP port")
 	}
 	if !t.has("amqp") {
-		t.set("amqp", "0.0.0.0:5672", Setting{Key: "listeners.tcp.default", Value: "5672"}, "RabbitMQ's default: other machines can connect too")
+		t.set("amqp", ":5672", Setting{Key: "listeners.tcp.default", Value: "5672"}, "RabbitMQ's default: other machines can connect too")
 	}
 	if !t.has("http") && !t.has("https") {
 		t.set("http", "0.0.0.0:15672", Setting{Key: "management.tcp.port", Value: "15672"}, "the default of RabbitMQ's management plugin: other machines can connect too")
@@ -246,8 +246,7 @@ func (t *translator) add(s Setting) {
 	t.addByVerdict(s)
 }
 
-// listener returns a handler that sets the named flag to a listener's address. A port without a
-// host means all interfaces.
+// listener returns a handler that sets the named flag to a listener's address.
 func listener(flag string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		switch {
@@ -259,7 +258,7 @@ func listener(flag string) func(*translator, Setting) {
 			t.warn(s, "clients connect over TCP only")
 			return
 		}
-		host, port := "0.0.0.0", s.Value
+		host, port := defaultHost(flag), s.Value
 		if colon := strings.LastIndexByte(s.Value, ':'); colon >= 0 {
 			host, port = strings.Trim(s.Value[:colon], "[]"), s.Value[colon+1:]
 		}
@@ -277,7 +276,7 @@ func part(flag, otherPort string) func(*translator, Setting) {
 	return func(t *translator, s Setting) {
 		i := slices.IndexFunc(t.Flags, func(f Flag) bool { return f.Name == flag })
 		if i < 0 {
-			t.Flags = append(t.Flags, Flag{Name: flag, Value: "0.0.0.0:" + otherPort, From: s})
+			t.Flags = append(t.Flags, Flag{Name: flag, Value: defaultHost(flag) + ":" + otherPort, From: s})
 			i = len(t.Flags) - 1
 		}
 		if t.Flags[i].Value == "-" {

@@ -30,8 +30,8 @@ const (
 
 func TestSettingsBecomeFlags(t *testing.T) {
 	for text, want := range map[string][2]string{
-		"":                                  {"amqp", "0.0.0.0:5672"},
-		"listeners.tcp.default = 5673":      {"amqp", "0.0.0.0:5673"},
+		"":                                  {"amqp", ":5672"},
+		"listeners.tcp.default = 5673":      {"amqp", ":5673"},
 		"listeners.tcp.local_v6 = ::1:5672": {"amqp", "[::1]:5672"},
 		"listeners.tcp = none":              {"amqp", "-"},
 		"management.tcp.ip = 10.0.0.1":      {"http", "10.0.0.1:15672"},
@@ -157,7 +157,7 @@ func TestASloppyValueIsAcceptedOrNamed(t *testing.T) {
 	wantTranslation(t, user+"default_user_tags.administrator = yes", "default-tags", "-", "default_user_tags.administrator")
 	wantTranslation(t, user, "admin-password", "True ; p", "")
 	wantTranslation(t, "heartbeat = 30 ; seconds", "heartbeat", "30s", "")
-	wantTranslation(t, "listeners.tcp.default = 5673 ; ours", "amqp", "0.0.0.0:5673", "")
+	wantTranslation(t, "listeners.tcp.default = 5673 ; ours", "amqp", ":5673", "")
 	wantTranslation(t, "heartbeat = 30 seconds", "heartbeat", "", "heartbeat")
 	wantTranslation(t, "channel_max = many", "channel-max", "", "channel_max")
 }
@@ -179,7 +179,7 @@ func TestOnlySettingsWithoutEffectOnClientsAreHarmless(t *testing.T) {
 	wantTranslation(t, "default_queue_type = stream", "default-queue-type", "stream", "")
 	wantTranslation(t, "default_queue_type = jms", "default-queue-type", "", "default_queue_type")
 	wantTranslation(t, "hipe_compile = true\nnet_ticktime = 60\nraft.wal_max_entries = 1", "", "", "")
-	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", "0.0.0.0:5672,0.0.0.0:5673", "")
+	wantTranslation(t, "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 5673", "amqp", ":5672,:5673", "")
 	wantTranslation(t, "prometheus.return_per_object_metrics = true", "prometheus-per-object", "true", "")
 	wantTranslation(t, "message_interceptors.incoming.set_header_timestamp.overwrite = false", "stamp-time", "if-missing", "")
 	wantTranslation(t, "message_interceptors.incoming.set_header_routing_node.overwrite = true", "stamp-broker", "always", "")

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/rabbitconf"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
@@ -27,7 +27,7 @@ import (
 func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) error {
 	o, err := broker.Check(config)
 	if address := c.String("pprof"); address != "" && address != "-" {
-		l, listenError := net.Listen("tcp", address)
+		l, listenError := network.Real{}.Listen(address)
 		switch {
 		case listenError == nil:
 			err = errors.Join(err, l.Close())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
@@ -65,7 +66,7 @@ func stayRemoved(ctx context.Context, config broker.Config, systemd *supervisor)
 
 func listenForProbes(config broker.Config, address string, isSecure bool) (net.Listener, error) {
 	if !isSecure {
-		return net.Listen("tcp", address)
+		return network.Real{}.Listen(address)
 	}
 	all := tlsconf.Config{Values: config.TLSOptions, Cert: config.TLSCert, Key: config.TLSKey, ClientCA: config.TLSClientCA}
 	options := all.For(tlsconf.Section(protocolconf.FindListener("https")), address)
@@ -77,5 +78,5 @@ func listenForProbes(config broker.Config, address string, isSecure bool) (net.L
 	if err != nil {
 		return nil, err
 	}
-	return tls.Listen("tcp", address, secure)
+	return tls.Listen(network.Family(address), address, secure)
 }

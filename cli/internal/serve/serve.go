@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/http/pprof"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/memory"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -226,7 +226,7 @@ func startProfiler(address string, logger *slog.Logger) (stop func(), err error)
 	if address == "" || address == "-" {
 		return func() {}, nil
 	}
-	l, err := net.Listen("tcp", address)
+	l, err := network.Real{}.Listen(address)
 	if err != nil {
 		return nil, exit.Errorf(exit.Failure, "choose another --pprof address", "--pprof: %w", err)
 	}

@@ -23,7 +23,7 @@ func TestARabbitmqConfIsTranslated(t *testing.T) {
 		t.Fatal(err)
 	}
 	config, err := configOf(t, "--config", path)
-	if err != nil || config.AMQP != "0.0.0.0:5672" || config.Heartbeat.Seconds() != 30 || config.AdminPassword != "#1: x" {
+	if err != nil || config.AMQP != ":5672" || config.Heartbeat.Seconds() != 30 || config.AdminPassword != "#1: x" {
 		t.Errorf("loading the translation: %v, %+v; want the address, heartbeat and password of the rabbitmq.conf", err, config)
 	}
 	clitest.Run(t, "[{rabbit, []}].", "translate", "-").Want(t, exit.Usage, "Erlang terms")

@@ -28,8 +28,22 @@ type Hangups interface {
 // Real is the network of the operating system.
 type Real struct{}
 
-// Listen implements Network.
-func (Real) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+// Listen implements Network. The host 0.0.0.0 opens only IPv4. The host [::], or none, opens IPv4 and IPv6.
+func (Real) Listen(address string) (net.Listener, error) { return net.Listen(Family(address), address) }
+
+// Family returns the name of the network for net.Listen. With "tcp", Go would take 0.0.0.0 for IPv6 too.
+func Family(address string) string {
+	if IsIPv4Wildcard(address) {
+		return "tcp4"
+	}
+	return "tcp"
+}
+
+// IsIPv4Wildcard reports whether HOST:PORT has the host 0.0.0.0.
+func IsIPv4Wildcard(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	return net.ParseIP(host).Equal(net.IPv4zero)
+}
 
 // Dial implements Network.
 func (Real) Dial(ctx context.Context, address string) (net.Conn, error) {

@@ -16,13 +16,16 @@ func Addresses(value string) (all []string) {
 	return all
 }
 
-// Covers reports whether a listener at one address also takes the other. In Go, each wildcard takes all
-// addresses of both IPv4 and IPv6.
+// Covers reports whether a listener at one address also takes the other. The host 0.0.0.0 takes all
+// addresses of IPv4. The host [::], or none, takes those of IPv6 too.
 func Covers(address, other string) bool {
 	host, port, err := net.SplitHostPort(address)
 	otherHost, otherPort, _ := net.SplitHostPort(other)
 	if err != nil || port != otherPort || port == "0" {
 		return false
+	}
+	if net.ParseIP(host).Equal(net.IPv4zero) {
+		return otherHost != "" && !strings.Contains(otherHost, ":")
 	}
 	return host == otherHost || host == "" || net.ParseIP(host).IsUnspecified()
 }

@@ -49,7 +49,7 @@ func TestThePackagingHasThePortOfEveryListenerWithoutTLS(t *testing.T) {
 	for _, l := range ListenersWhere(func(l Listener) bool { return !l.TLS }) {
 		expect("image.go", `"%d/tcp"`, l.Port)
 		expect("image_rabbitmq.go", `"%d/tcp"`, l.Port)
-		expect("kubernetes/mirrormq.yaml", "- --%s=0.0.0.0:%d\n", l.Flag, l.Port)
+		expect("kubernetes/mirrormq.yaml", "- --%s=:%d\n", l.Flag, l.Port)
 		expect("kubernetes/mirrormq.yaml", "{name: %s, containerPort: %d}", l.Flag, l.Port)
 		if l.CarriesMessages() {
 			expect("kubernetes/mirrormq.yaml", "{name: %s, port: %d, targetPort: %[1]s}", l.Flag, l.Port)

@@ -108,7 +108,7 @@ func TestTheChartOpensEveryListener(t *testing.T) {
 	for _, l := range protocolconf.Listeners {
 		text, err := render(t, "mirrormq", "{image: mirrormq, tls: {secret: tls}, listeners: ["+l.Flag+"]}")
 		testsupport.Must(t, err)
-		for _, line := range []string{"--%s=0.0.0.0:%d", "{name: %s, containerPort: %d}", "{name: %s, port: %d, targetPort: %[1]s}"} {
+		for _, line := range []string{"--%s=:%d", "{name: %s, containerPort: %d}", "{name: %s, port: %d, targetPort: %[1]s}"} {
 			if want := "  - " + fmt.Sprintf(line, l.Flag, l.Port); !strings.Contains(text, want+"\n") {
 				t.Errorf("with the listener %s, want this line: %s", l.Flag, want)
 			}

@@ -176,14 +176,14 @@ spec:
             - serve
             - --name=$(POD_NAME)
             - --data=/var/lib/mirrormq
-            - --amqp={{ if has "amqp" $on }}0.0.0.0{{ else }}127.0.0.1{{ end }}:5672
-            - --http=0.0.0.0:15672
-            - --prometheus=0.0.0.0:15692
+            - --amqp={{ if not (has "amqp" $on) }}127.0.0.1{{ end }}:5672
+            - --http=:15672
+            - --prometheus=:15692
             {{- range $plain }}
-            {{ if not (has . $on) }}# {{ end }}- --{{ . }}=0.0.0.0:{{ index $ports . }}
+            {{ if not (has . $on) }}# {{ end }}- --{{ . }}=:{{ index $ports . }}
             {{- end }}
             {{- range $secure }}{{ if has . $on }}
-            - --{{ . }}=0.0.0.0:{{ index $ports . }}
+            - --{{ . }}=:{{ index $ports . }}
             {{- end }}{{ end }}
             {{- if $tls.secret }}
             - --tls-cert=/etc/mirrormq/tls/tls.crt
@@ -200,7 +200,7 @@ spec:
             {{- if $hasDefinitions }}
             - --load-definitions=/etc/mirrormq/definitions
             {{- end }}
-            - --backbone=0.0.0.0:6222
+            - --backbone=:6222
             # The other brokers have this address with another number. Clients are given these hosts too.
             - --discover=$(POD_NAME).{{ $name }}-brokers.$(POD_NAMESPACE).{{ or $standby.domain "svc" }}:6222
             # Keep this equal to replicas.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 )
 
 // Host returns the host of HOST:PORT, or "" if the address has another form.
@@ -150,7 +151,14 @@ func Towards(listens, to string) (string, error) {
 	if err != nil || !isWildcardHost(host) {
 		return listens, err
 	}
-	conn, err := net.Dial("udp", to) // Dialing UDP sends no packet.
+	family := "udp" // Dialing UDP sends no packet.
+	if network.IsIPv4Wildcard(listens) {
+		family = "udp4"
+	}
+	conn, err := net.Dial(family, to)
+	if _, isMismatch := errors.AsType[*net.AddrError](err); isMismatch && family == "udp4" {
+		return "", fmt.Errorf("backbone %s opens only IPv4, and %s has no such address: set --backbone :%s", listens, to, port)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -175,7 +183,7 @@ func isRemote(address string) bool {
 func hasNetwork(matches func(*net.IPNet) bool) bool {
 	own, err := net.InterfaceAddrs()
 	return err != nil || slices.ContainsFunc(own, func(a net.Addr) bool {
-		network, is := a.(*net.IPNet)
-		return is && matches(network)
+		n, is := a.(*net.IPNet)
+		return is && matches(n)
 	})
 }
