@@ -136,7 +136,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger, Machine: Machine{Scale: Scale{KeepRelocated: shortKeep}}}
 	b := newBroker(t.Context(), config.withDefaults(), tuning{})
-	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
+	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil, nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
 	b.layout = placement.NewLayout(b.config.layout(), nil, 1)
 	b.alarms = alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.

@@ -21,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
+	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/certificates"
 	"github.com/mirrormq/mirrormq/internal/host/cputime"
@@ -95,8 +96,9 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 }
 
 // newEndpoint returns the settings with which this broker reaches the others.
-func (b *Broker) newEndpoint(source *certificates.Source) *membership.Endpoint {
+func (b *Broker) newEndpoint(source *certificates.Source, transition *backbone.Transition) *membership.Endpoint {
 	c := b.config.backboneConfig(source)
+	c.Transition = transition
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
 	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
 	if c.NATS != "" {

@@ -168,7 +168,7 @@ func (p *simProcess) open() error {
 	}, tuning{afterFunc: p.later})
 	p.broker, b.alarms = b, alarms.New(alarms.Config{}) // The monitor has no limits, and never runs.
 	b.layout = placement.NewLayout(b.config.layout(), p.of.members, 0)
-	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil), pause.New(time.Now)
+	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil, nil), pause.New(time.Now)
 	config := b.clusterConfig(b.layout, b.endpoint, b.pause, nil)
 	config.Log, config.Jitter = simClusterLog{b.log, p.of.disk}, s.random.Float64
 	config.StartsAlone = len(s.brokers) == 1

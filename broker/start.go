@@ -111,7 +111,11 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 	if err := b.founder.awaitRoomToRejoin(ctx, b.alarms.DiskRoom); err != nil {
 		return err
 	}
-	b.endpoint = b.newEndpoint(b.certificates.cluster)
+	transition, err := b.openTransition()
+	if err != nil {
+		return err
+	}
+	b.endpoint = b.newEndpoint(b.certificates.cluster, transition)
 	if b.layout, err = b.openLayout(ctx, b.endpoint, b.log); err != nil {
 		return err
 	}
@@ -151,6 +155,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Run(ticker.run)
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
+	b.life.Run(b.endPlainText)
 	b.life.Run(b.room.Run)
 	b.life.Run(b.deadLetters.Run)
 	b.links = b.startLinks()

@@ -37,7 +37,7 @@ func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 // Ask sends a request to a cluster that this broker has not joined yet, and returns one broker's
 // answer (see Config.Answer). The addresses are the backbone addresses (host:port) of one or more
 // members; with external NATS, Ask ignores the addresses. From c, Ask uses the fields Name, Listen,
-// Cluster, Secret, TLS, NATS, Bus and Logger. It checks that this broker will be able to listen on c.Listen.
+// Cluster, Secret, Transition, TLS, NATS, Bus and Logger. It checks that this broker will be able to listen on c.Listen.
 //
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
 // before it answers, Ask tries another, so a request may be processed more than once. If several

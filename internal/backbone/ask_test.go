@@ -114,7 +114,8 @@ func TestAskReportsRefusalsAtOnce(t *testing.T) {
 	}{
 		{"wrong secret", nil, "", func(c *Config) { c.Secret = "another" }, "has a different secret"},
 		{"wrong cluster name", nil, "", func(c *Config) { c.Cluster = "other" }, `the cluster "mirrormq", not "other"`},
-		{"TLS to a cluster without TLS", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "tls:"},
+		{"TLS to a cluster without TLS", nil, "", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "it has no certificate"},
+		{"no certificate", ours, "127.0.0.1", func(*Config) {}, "give --cluster-tls-cert to all brokers"},
 		{"a good certificate", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, ""},
 		{"a certificate from another authority", ours, "127.0.0.1", func(c *Config) { c.TLS = certificatesOf(t, stranger, "new") }, "certificate"},
 		{"a certificate for an unknown host", ours, "b1.test", func(c *Config) { c.TLS = certificatesOf(t, ours, "new") }, "remote error: tls: bad certificate"},

@@ -134,7 +134,7 @@ func (b *Backbone) Addr() string {
 	if embeddedOf(b) == nil {
 		return ""
 	}
-	return embeddedOf(b).ClusterAddr().String()
+	return embeddedOf(b).address
 }
 
 // Send sends a datagram to a peer. The datagram may get lost. Send never blocks, and copies the
@@ -357,8 +357,7 @@ func (b *Backbone) stopNATS() {
 		}
 	}
 	if s := embeddedOf(b); s != nil {
-		s.Shutdown()
-		s.WaitForShutdown()
+		s.stop()
 	}
 }
 

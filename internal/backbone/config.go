@@ -38,16 +38,18 @@ type Config struct {
 	Listen string
 	// Cluster names the cluster: letters, digits, '-' and '_'. Default "mirrormq".
 	Cluster string
-	// Secret is shared by the brokers; the password of the routes is derived from it.
-	// Without TLS, an eavesdropper on a route can reuse that password. On external NATS, see gate.go.
+	// Secret is shared by the brokers. The routes' password is derived from it, and so is their key for TLS, unless
+	// TLS is set (secret_key.go). On external NATS, see gate.go.
 	Secret string
+	// Transition says whether the routes may be plain text although there is a Secret. Default: never.
+	Transition *Transition
 	// NextSecret returns a second secret that other brokers may log in with, or "". It is called at
 	// each login. Default: none.
 	NextSecret func() string
 	// Exceptions decides which brokers on external NATS need not prove a secret. Default: all must.
 	Exceptions Exceptions
 	// TLS supplies the certificates for mutual TLS on the routes or, if NATS is set, for the external
-	// servers. Default: no TLS.
+	// servers. Default: none.
 	TLS *certificates.Source
 	// NATS is the URL of an external NATS cluster, or a comma-separated list of URLs,
 	// to use in place of the embedded server. That cluster's MaxPending must be at least 2 × Transit
@@ -66,7 +68,8 @@ type Config struct {
 	Answer func(ctx context.Context, request []byte) []byte
 
 	// OnStranger is called for each frame from a broker that has joined a cluster with these Founders, but
-	// is not a peer. It must not block. Default: none.
+	// is not a peer. It is also called if a broker dials in plain text and is refused, because an old release may have
+	// a cluster. It must not block. Default: none.
 	OnStranger func()
 
 	// Handler gets everything that arrives. Required.

@@ -35,6 +35,12 @@
 // Backbone.watchRoutes repairs connections that would stay closed forever; its comment explains how
 // that can happen. When all routes between two brokers are lost, one of them redials at once (redial.go).
 //
+// # Encryption
+//
+// Routes are mutual TLS, with the operator's certificates or with a key that is derived from the cluster's
+// secret (secret_key.go). They are plain text only on loopback without a secret, and while a cluster may have
+// members of release 0.7.0 (transition.go).
+//
 // # Names
 //
 // Peers may be given by host name. Names are resolved at each connection attempt, so a broker that

@@ -32,10 +32,13 @@ func (embeddedCarrier) openInbox(b *Backbone, subject string) (inbox, error) {
 // embedded is the NATS server in this process, with the NATS users for this broker's own connections.
 type embedded struct {
 	*server.Server
-	users   []*server.User    // by Class
-	dialed  map[string]string // the addresses that the server keeps dialing, by broker name
-	options *server.Options   // current options
-	atStart *roster           // the brokers that were known when the server started
+	users       []*server.User    // by Class
+	dialed      map[string]string // the addresses that the server keeps dialing, by broker name
+	options     *server.Options   // current options
+	atStart     *roster           // the brokers that were known when the server started
+	address     string            // where the other brokers connect
+	relay       *relay            // nil if the server itself listens there
+	allowsPlain bool              // the server talks plain text although it has a secret
 }
 
 // embeddedOf returns the current server, or nil with another carrier.
@@ -52,16 +55,30 @@ func (b *Backbone) startEmbedded(listen string) error {
 	config, r := b.config, b.roster()
 	config.Listen, config.Peers = listen, r.peers()
 	logger := newServerLogger(config.Logger, b.routeLost)
-	s, options, err := startServer(config, logger)
+	logger.dialedPlain = config.OnStranger
+	e, err := startServer(config, logger)
 	if err != nil {
 		return err
 	}
-	users := make([]*server.User, classes)
+	e.dialed, e.atStart = config.Peers, r
 	for class := range Class(classes) {
-		users[class] = options.Users[slices.IndexFunc(options.Users, func(u *server.User) bool { return u.Username == class.String() })]
+		i := slices.IndexFunc(e.options.Users, func(u *server.User) bool { return u.Username == class.String() })
+		e.users = append(e.users, e.options.Users[i])
 	}
-	b.running.Store(&embedded{s, users, config.Peers, options, r})
+	b.running.Store(e)
+	e.logProtection(config)
 	return nil
+}
+
+// stop ends all connections, and waits until the address is free.
+func (e *embedded) stop() {
+	if e.relay != nil {
+		e.relay.close()
+	}
+	if e.Server != nil {
+		e.Shutdown()
+		e.WaitForShutdown()
+	}
 }
 
 // updateRoutes makes the server dial the brokers' new addresses and stop dialing their old ones.

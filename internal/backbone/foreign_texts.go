@@ -6,19 +6,23 @@ import "strings"
 type foreignEvent int
 
 const (
-	loginFailed  foreignEvent = iota // in an error line of the embedded server
-	routeClosed                      // in any line of the embedded server
-	wrongSecret                      // in the -ERR of another broker's server
-	refusedByTLS                     // in the error of a handshake; the type of that error is private
+	loginFailed    foreignEvent = iota // in an error line of the embedded server
+	handshakeError                     // in an error line of the embedded server, which has the error among its arguments
+	routeClosed                        // in any line of the embedded server
+	wrongSecret                        // in the -ERR of another broker's server
+	refusedByTLS                       // in the error of a handshake; the type of that error is private
+	unknownKey                         // in the error of a handshake, at either end: the server has no certificate for the name
 )
 
 // foreignTexts has the words that announce each event. The tests run the real server, and fail if another
 // version changes them.
 var foreignTexts = map[foreignEvent][]string{
-	loginFailed:  {"authentication error", "TLS"},
-	routeClosed:  {"Router connection closed"},
-	wrongSecret:  {"Authorization"},
-	refusedByTLS: {"remote error: tls"},
+	loginFailed:    {"authentication error"},
+	handshakeError: {"TLS route handshake error"},
+	routeClosed:    {"Router connection closed"},
+	wrongSecret:    {"Authorization"},
+	refusedByTLS:   {"remote error: tls"},
+	unknownKey:     {"tls: unrecognized name", "tls: no certificates configured"},
 }
 
 // isIn reports whether a text announces the event.
@@ -31,8 +35,11 @@ func (e foreignEvent) isIn(text string) bool {
 	return false
 }
 
-// withoutConnection returns a line of the embedded server without the address and the connection id at its start.
-func withoutConnection(line string) string { return line[strings.LastIndex(line, " - ")+1:] }
+// remoteAddress returns the address at the start of a line of the embedded server.
+func remoteAddress(line string) string {
+	address, _, _ := strings.Cut(line, " - ")
+	return address
+}
 
 // remoteName returns the server that a line about a closed route names, or "" if that server had not logged in.
 func remoteName(line string) string {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 )
 
 // warnInterval is how often the warning about an unreachable host name or broker is repeated.
@@ -21,7 +22,7 @@ func awaitAddress(ctx context.Context, address string, logger *slog.Logger) erro
 	host, _, _ := net.SplitHostPort(address) // The address has already been validated.
 	warned := time.Time{}
 	for {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
+		l, err := new(net.ListenConfig).Listen(ctx, network.Family(address), address)
 		if err == nil {
 			return l.Close()
 		}
@@ -48,12 +49,17 @@ func Awaits(address string, err error) bool {
 
 // tryListening returns an error if it can't listen on the given address.
 func tryListening(address string) error {
-	l, err := net.Listen("tcp", address)
-	if err == nil {
-		err = l.Close()
-	}
+	l, err := listenForRoutes(address)
 	if err != nil {
-		return fmt.Errorf("backbone: listen for routes: %w", err)
+		return err
 	}
-	return nil
+	return l.Close()
+}
+
+func listenForRoutes(address string) (net.Listener, error) {
+	l, err := network.Real{}.Listen(address)
+	if err != nil {
+		return nil, fmt.Errorf("backbone: listen for routes: %w", err)
+	}
+	return l, nil
 }

@@ -10,11 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -23,7 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 )
 
-// This file and foreign_texts.go hold all code that relies on internals of nats-server 2.15. The tests
+// This file, server_log.go and foreign_texts.go hold all code that relies on internals of nats-server 2.15. The tests
 // run the real server, and fail if another version changes these log texts or behaviors.
 //
 //  1. serverLogger reads log texts, because no callback or event reports a closed or refused route.
@@ -37,73 +35,6 @@ import (
 //  4. The type route speaks NATS's server-to-server protocol, because a broker's backbone address
 //     accepts no other protocol.
 //     Tests: TestOneBrokerAnswersAJoinRequest, TestAskReportsRefusalsAtOnce.
-
-// serverLogger forwards the embedded server's log lines. Most lines repeat what the backbone itself
-// logs, so they get the debug level. The logger also watches for closed routes, which the server
-// reports only in its log.
-type serverLogger struct {
-	logger    *slog.Logger
-	routeLost func(to string)
-	fatal     chan string
-
-	mu struct {
-		sync.Mutex
-		reason string // the most recently logged reason for a failed login
-		warned time.Time
-	}
-}
-
-func newServerLogger(logger *slog.Logger, routeLost func(to string)) *serverLogger {
-	return &serverLogger{logger: logger.With("from", "nats-server"), routeLost: routeLost, fatal: make(chan string, 1)}
-}
-
-func (l *serverLogger) Noticef(format string, args ...any) {
-	l.watch(fmt.Sprintf(format, args...))
-}
-
-func (l *serverLogger) Warnf(format string, args ...any) {
-	l.watch(fmt.Sprintf(format, args...))
-}
-
-func (l *serverLogger) Errorf(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	if loginFailed.isIn(text) {
-		l.refused(text)
-	}
-	l.watch(text)
-}
-
-// refused logs a failed login, incoming or outgoing. Brokers retry several times a second, so the
-// same reason is logged only every ten seconds.
-func (l *serverLogger) refused(text string) {
-	reason := withoutConnection(text)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if reason == l.mu.reason && time.Since(l.mu.warned) < 10*time.Second {
-		return
-	}
-	l.mu.reason, l.mu.warned = reason, time.Now()
-	l.logger.Warn(text)
-}
-
-func (l *serverLogger) watch(text string) {
-	if routeClosed.isIn(text) {
-		l.routeLost(remoteName(text))
-	}
-	l.logger.Debug(text)
-}
-
-func (l *serverLogger) Fatalf(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	l.logger.Error(text)
-	select {
-	case l.fatal <- text:
-	default:
-	}
-}
-
-func (l *serverLogger) Debugf(string, ...any) {}
-func (l *serverLogger) Tracef(string, ...any) {}
 
 const (
 	// routeCheck is the interval between checks for dead routes and forgotten brokers. A problem must
@@ -146,9 +77,16 @@ func (b *Backbone) watchRoutes() {
 	defer ticker.Stop()
 	var redialed [maxBrokers]time.Time
 	var found map[uint64]int // by route: the number of consecutive checks in which it was dead
+	var switchDue <-chan time.Time
 	for {
 		select {
 		case <-ticker.C:
+		case <-b.config.Transition.changes():
+			switchDue = time.After(b.switchDelay())
+			continue
+		case <-switchDue:
+			b.followStage()
+			continue
 		case name := <-forgotten:
 			err := embeddedOf(b).redial(name)
 			b.config.Logger.Warn("dialing a broker again: the NATS server had stopped dialing it, which happens after a name has resolved to the wrong host", "broker", name, "err", err)
@@ -203,8 +141,7 @@ func (e *embedded) deadRoutes() (dead []*server.RouteInfo) {
 // connections to the server reconnect by themselves.
 func (b *Backbone) restartEmbedded() {
 	listen := b.Addr()
-	embeddedOf(b).Shutdown()
-	embeddedOf(b).WaitForShutdown()
+	embeddedOf(b).stop()
 	for {
 		err := b.startEmbedded(listen)
 		if err == nil {
@@ -232,6 +169,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 	defer ticker.Stop()
 	var warned [maxBrokers]time.Time
 	var logins [maxBrokers]int
+	var probed [maxBrokers]uint64
 	for ; ; ticker.Next(b.checkInterval()) {
 		select {
 		case <-ticker.C:
@@ -239,6 +177,7 @@ func (b *Backbone) watchDials(ctx context.Context, forgotten chan<- string) {
 			return
 		}
 		for _, n := range b.roster().others {
+			b.learnStage(ctx, n, &probed[n])
 			is, err := b.isForgotten(ctx, n, &logins[n])
 			if lookup, failed := errors.AsType[*net.DNSError](err); failed && ctx.Err() == nil && time.Since(warned[n]) > warnInterval {
 				warned[n] = time.Now()
@@ -300,14 +239,27 @@ type route struct {
 
 // openRoute connects and logs in. The other server does not register the connection yet.
 func openRoute(ctx context.Context, c Config, address string) (*route, error) {
+	secure, err := c.routeTLS()
+	if err != nil {
+		return nil, err
+	}
+	r, err := openRouteWith(ctx, c, address, secure)
+	if errors.Is(err, errPlain) && c.allowsPlain() {
+		return openRouteWith(ctx, c, address, nil)
+	}
+	return r, err
+}
+
+// openRouteWith is like openRoute, with the given settings for TLS, or with none.
+func openRouteWith(ctx context.Context, c Config, address string, secure *tls.Config) (*route, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTime)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	if c.TLS != nil {
-		conn = tls.Client(conn, c.TLS.Link())
+	if secure != nil {
+		conn = tls.Client(conn, secure)
 	}
 	r := &route{Conn: conn, cluster: c.Cluster, id: askerName + rand.Text(), r: bufio.NewReaderSize(conn, readBytes)}
 	defer r.until(ctx)()
@@ -325,17 +277,37 @@ func (r *route) until(ctx context.Context) (release func()) {
 	return func() { stop() }
 }
 
+// handshake begins TLS, and takes over the stage that the other end has thereby proved.
+func handshake(ctx context.Context, c Config, conn *tls.Conn) error {
+	err := conn.HandshakeContext(ctx)
+	switch {
+	case err == nil:
+		c.Transition.Advance(Stage(conn.ConnectionState().NegotiatedProtocol))
+		return nil
+	case plainVerb(err) != "":
+		return refusal{errPlain}
+	case unknownKey.isIn(err.Error()) && c.TLS != nil:
+		return refusal{errors.New("it has no certificate: give --cluster-tls-cert to all brokers, or to none")}
+	case unknownKey.isIn(err.Error()):
+		return refusal{errWrongSecret}
+	case ctx.Err() != nil:
+		return errors.New("it listens and says nothing")
+	}
+	return markPermanent(ctx, err)
+}
+
 func (r *route) logIn(ctx context.Context, c Config) error {
-	if t, ok := r.Conn.(*tls.Conn); ok {
-		if err := t.HandshakeContext(ctx); err != nil {
-			return markPermanent(ctx, err)
+	secure, isSecure := r.Conn.(*tls.Conn)
+	if isSecure {
+		if err := handshake(ctx, c, secure); err != nil {
+			return err
 		}
 	}
 	line, err := readLine(r.r)
 	var remote server.Info
 	switch text, is := bytes.CutPrefix(line, []byte("INFO ")); {
-	case err != nil && ctx.Err() != nil && c.TLS == nil:
-		return errors.New("it listens and says nothing: does it want TLS?")
+	case err != nil && ctx.Err() != nil && !isSecure:
+		return errors.New("it listens and says nothing: does it want a cluster secret, or TLS?")
 	case err != nil:
 		return markPermanent(ctx, err)
 	case !is || json.Unmarshal(text, &remote) != nil:
@@ -344,7 +316,7 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 		return refusal{fmt.Errorf("it belongs to the cluster %q, not %q", remote.Cluster, c.Cluster)}
 	}
 	r.broker = remote.Name
-	hello := map[string]any{"name": r.id, "cluster": c.Cluster, "headers": true}
+	hello := map[string]any{"name": r.id, "cluster": c.Cluster, "headers": true, "version": c.Transition.stage()} // See routeLogin.Check.
 	if c.TLS == nil || c.Secret != "" {
 		hello["user"], hello["pass"] = routeUser, routePassword(c.Cluster, c.Secret)
 	}
@@ -357,8 +329,7 @@ func (r *route) logIn(ctx context.Context, c Config) error {
 // markPermanent marks certificate and other TLS errors as permanent refusals. It returns network errors,
 // and errors after ctx has ended, unchanged.
 func markPermanent(ctx context.Context, err error) error {
-	var network net.Error
-	if !refusedByTLS.isIn(err.Error()) && (ctx.Err() != nil || errors.As(err, &network) || errors.Is(err, io.EOF)) {
+	if isInterruption(err) || (ctx.Err() != nil && !refusedByTLS.isIn(err.Error())) {
 		return err
 	}
 	return refusal{err}
@@ -403,7 +374,7 @@ func (r *route) line() ([]byte, error) {
 				return nil, err
 			}
 		case string(verb) == "-ERR" && wrongSecret.isIn(string(rest)):
-			return nil, refusal{errors.New("the cluster has a different secret")}
+			return nil, refusal{errWrongSecret}
 		case string(verb) == "-ERR":
 			return nil, errors.New(string(bytes.Trim(rest, "'")))
 		default:

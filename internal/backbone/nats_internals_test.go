@@ -191,7 +191,7 @@ func awaitGoroutines(function string, n int) {
 func TestDeadRegisteredRouteIsReplaced(t *testing.T) {
 	for _, class := range []Class{Replication, Beats} {
 		t.Run(class.String(), func(t *testing.T) {
-			c := newCluster(t, 2, nil)
+			c := newCluster(t, 2, func(c *Config) { c.Secret = "" }) // The test's routes are plain text.
 			w := c.wire()
 			w.between("b1", "b2", proxy.Silent)
 			b1, b2 := c.start("b1"), c.start("b2")
@@ -210,7 +210,7 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 	ours, stranger := testcert.NewAuthority(t), testcert.NewAuthority(t)
 	for want, change := range map[string]func(*Config){
 		"lost the route to " + askerName: func(*Config) {},
-		"authentication error":           func(c *Config) { c.Secret = "another" },
+		"it has a different secret":      func(c *Config) { c.Secret = "another" },
 		"TLS":                            func(c *Config) { c.TLS = certificatesOf(t, stranger, "b2") },
 	} {
 		t.Run(want, func(t *testing.T) {
@@ -219,10 +219,9 @@ func TestTheServerLogsClosedAndRefusedRoutes(t *testing.T) {
 				log := &lines{wake: make(chan struct{}, 1), want: want}
 				logger := slog.New(slog.NewTextHandler(log, nil))
 				config := Config{Name: "b1", Listen: "127.0.0.1:0", Secret: "test", TLS: certificatesOf(t, ours, "b1")}.withDefaults()
-				s, _, err := startServer(config, newServerLogger(logger, func(to string) { logger.Info("lost the route to " + to) }))
+				s, err := startServer(config, newServerLogger(logger, func(to string) { logger.Info("lost the route to " + to) }))
 				testsupport.Must(t, err)
-				defer s.WaitForShutdown()
-				defer s.Shutdown()
+				defer s.stop()
 				change(&config)
 				r, err := openRoute(t.Context(), config, s.ClusterAddr().String())
 				if err == nil {

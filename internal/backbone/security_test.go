@@ -3,6 +3,7 @@ package backbone
 import (
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"strings"
@@ -67,17 +68,21 @@ func TestRoutesWithMutualTLS(t *testing.T) {
 
 func TestABrokerWithAnotherSecretIsRefused(t *testing.T) {
 	t.Parallel()
-	refused := &lines{wake: make(chan struct{}, 1), want: "authentication error"}
+	logs := map[string]*lines{}
 	c := newCluster(t, 3, func(c *Config) {
 		if c.Name == "b3" {
 			c.Secret = "another"
-			return
 		}
-		c.Logger = slog.New(slog.NewTextHandler(refused, nil))
+		logs[c.Name] = &lines{wake: make(chan struct{}, 1), want: "it has a different secret"}
+		c.Logger = slog.New(slog.NewTextHandler(logs[c.Name], nil))
 	})
+	// Only b3 dials, so that each side of a refused connection must name the cause.
+	c.configs["b1"].Peers["b3"], c.configs["b2"].Peers["b3"] = freePorts(t, 1)[0], freePorts(t, 1)[0]
 	c.startEach()
 	c.live["b1"].awaitUp(t, "b2")
-	refused.await(t)
+	for _, log := range logs {
+		log.await(t)
+	}
 	r := c.live["b3"]
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -164,7 +169,10 @@ func TestRepeatedLoginFailuresAreLoggedOnce(t *testing.T) {
 	for connection := range 5 {
 		l.Errorf("127.0.0.1:%d - rid:%d - authentication error", 40000+connection, connection)
 	}
-	l.Errorf("127.0.0.1:40009 - rid:9 - TLS route handshake error: EOF")
+	for _, err := range []error{errForeignKey, io.EOF, errForeignKey} {
+		l.Errorf("127.0.0.1:40009 - rid:9 - TLS route handshake error: %v", err)
+		l.Errorf("127.0.0.1:40010 - rid:10 - authentication error")
+	}
 	if n := strings.Count(log.String(), "\n"); n != 2 {
 		t.Errorf("the log has %d lines, want one for each reason:\n%s", n, log.String())
 	}

@@ -4,7 +4,9 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -15,6 +17,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/network"
 )
 
 // routeUser is the user name for all routes (lanes between the embedded servers). The password is
@@ -40,40 +43,68 @@ func routePings(peers int, grace time.Duration) (every time.Duration, unanswered
 // add to the load.
 func (c Config) routeGrace() time.Duration { return busySilenceFactor * c.Silence }
 
-// startServer starts the embedded server and waits until it listens. The returned
-// options contain the users' passwords.
-func startServer(c Config, logger *serverLogger) (*server.Server, *server.Options, error) {
-	options, err := serverOptions(c)
+// routeHandshakeTime limits a TLS handshake. The server neither stops nor reloads its options during one.
+const routeHandshakeTime = 3 * time.Second
+
+// startServer starts the embedded server, behind a relay if it needs one, and waits until it listens.
+func startServer(c Config, logger *serverLogger) (*embedded, error) {
+	secure, err := c.routeTLS()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	// Check the address first. If the address is already in use, the server reports that only in its
 	// log, and only after it has started.
-	if err := tryListening(c.Listen); err != nil {
-		return nil, nil, err
-	}
-	s, err := server.NewServer(options)
+	listener, err := listenForRoutes(c.Listen)
 	if err != nil {
-		return nil, nil, fmt.Errorf("backbone: embedded server: %w", err)
+		return nil, err
 	}
-	s.SetLoggerV2(logger, false, false, false)
-	s.Start()
-	for deadline := time.Now().Add(10 * time.Second); !s.ReadyForConnections(50 * time.Millisecond); {
+	e := &embedded{allowsPlain: c.allowsPlain()}
+	switch {
+	case e.allowsPlain:
+		e.relay = &relay{listener: listener, secure: secure}
+		secure = nil
+	case network.IsIPv4Wildcard(c.Listen):
+		e.relay = &relay{listener: listener}
+	default:
+		_ = listener.Close()
+	}
+	if e.relay != nil {
+		c.Listen, logger.callerOf = "127.0.0.1:0", e.relay.callerOf
+	}
+	if err := e.start(c, secure, logger); err != nil {
+		e.stop()
+		return nil, err
+	}
+	e.address = e.ClusterAddr().String()
+	if e.relay != nil {
+		e.relay.start(e.address, logger)
+		e.address = listener.Addr().String()
+	}
+	return e, nil
+}
+
+// start starts the NATS server, and waits until it listens.
+func (e *embedded) start(c Config, secure *tls.Config, logger *serverLogger) (err error) {
+	if e.options, err = serverOptions(c); err != nil {
+		return err
+	}
+	e.options.Cluster.TLSConfig, e.options.Cluster.TLSTimeout = secure, routeHandshakeTime.Seconds()
+	if e.Server, err = server.NewServer(e.options); err != nil {
+		return fmt.Errorf("backbone: embedded server: %w", err)
+	}
+	e.SetLoggerV2(logger, false, false, false)
+	e.Start()
+	for deadline := time.Now().Add(10 * time.Second); !e.ReadyForConnections(50 * time.Millisecond); {
 		select {
 		case text := <-logger.fatal:
-			err = fmt.Errorf("backbone: embedded server: %s", text)
+			return fmt.Errorf("backbone: embedded server: %s", text)
 		default:
-			if time.Now().After(deadline) {
-				err = fmt.Errorf("backbone: embedded server is not ready after 10 s")
-			}
 		}
-		if err != nil {
-			s.Shutdown()
-			s.WaitForShutdown()
-			return nil, nil, err
+		if time.Now().After(deadline) {
+			return errors.New("backbone: embedded server is not ready after 10 s")
 		}
 	}
-	return s, options, nil
+	return nil
 }
 
 // serverOptions returns the embedded server's options: routes to all peers, and one account per
@@ -125,11 +156,8 @@ func serverOptions(c Config) (*server.Options, error) {
 		})
 		options.Cluster.PinnedAccounts = append(options.Cluster.PinnedAccounts, class.String())
 	}
-	if c.TLS != nil {
-		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.TLS.Link(), grace.Seconds()
-	}
 	if c.TLS == nil || c.Secret != "" {
-		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret}
+		login := routeLogin{password: routePassword(c.Cluster, c.Secret), cluster: c.Cluster, next: c.NextSecret, transition: c.Transition}
 		options.Cluster.Username, options.Cluster.Password = routeUser, login.password
 		options.CustomRouterAuthentication = &login // This must be a pointer, because a reload compares the old and new options: see updateRoutes.
 	}
@@ -166,11 +194,21 @@ func routePassword(cluster, secret string) string {
 type routeLogin struct {
 	password, cluster string
 	next              func() string // may be nil
+	transition        *Transition
 }
 
-// Check implements server.Authentication.
+// Check implements server.Authentication. A probe names its Stage in the field for a client's version.
 func (l routeLogin) Check(c server.ClientAuthentication) bool {
-	given := c.GetOpts()
+	if !l.admits(c.GetOpts()) {
+		return false
+	}
+	if c.GetTLSConnectionState() != nil {
+		l.transition.Advance(Stage(c.GetOpts().Version))
+	}
+	return true
+}
+
+func (l routeLogin) admits(given *server.ClientOpts) bool {
 	is := func(password string) bool { return hmac.Equal([]byte(given.Password), []byte(password)) }
 	if given.Username != routeUser {
 		return false

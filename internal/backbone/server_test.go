@@ -22,11 +22,9 @@ func TestARouteOutlastsTheSilenceOfABusyPeer(t *testing.T) {
 }
 
 func TestARunningServerPingsLessOftenWithMorePeers(t *testing.T) {
-	s, options, err := startServer(Config{Name: "b1", Listen: "127.0.0.1:0"}.withDefaults(), newServerLogger(loggerOf(t), func(string) {}))
+	e, err := startServer(Config{Name: "b1", Listen: "127.0.0.1:0"}.withDefaults(), newServerLogger(loggerOf(t), func(string) {}))
 	testsupport.Must(t, err)
-	defer s.WaitForShutdown()
-	defer s.Shutdown()
-	e := &embedded{Server: s, options: options}
+	defer e.stop()
 	testsupport.Must(t, e.updatePings(26, 3*time.Second))
 	if got := e.options.Cluster; got.PingInterval != 26*pingEveryPerPeer || got.MaxPingsOut != 1 {
 		t.Errorf("the server pings every %v, with %d unanswered; want %v and 1", got.PingInterval, got.MaxPingsOut, 26*pingEveryPerPeer)

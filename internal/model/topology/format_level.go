@@ -113,6 +113,7 @@ import (
 //	    the op queue.Limited, and the raised limits of a queue in a checkpoint
 //	    the reason queue.SetAside
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
+//	    no plain text between brokers that have a secret (backbone.PlainEnded)
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -149,6 +150,9 @@ const RisingOffsetLevel = 8
 
 // LimitRuleLevel is the format level from which an enqueue may have a queue.LimitRule.
 const LimitRuleLevel = 8
+
+// EncryptionLevel is the format level from which every member encrypts with the cluster secret.
+const EncryptionLevel = 8
 
 // SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
 const SetAsideLevel = 8

@@ -110,7 +110,7 @@ func TestHostsCanBeRecreatedImmediately(t *testing.T) {
 func start(t *testing.T, brokers int) *bed {
 	t.Helper()
 	b := newBed(t, brokers)
-	b.start(testcluster.Config{Brokers: brokers, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "hosts"}})
+	b.start(testcluster.Config{Brokers: brokers, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "the secret of these hosts"}})
 	return b
 }
 

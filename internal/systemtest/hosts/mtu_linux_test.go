@@ -27,7 +27,7 @@ const (
 func startWithLargeMessages(t *testing.T) *bed {
 	b := newBed(t, 3)
 	b.size = 4000
-	b.start(testcluster.Config{Brokers: 3, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "hosts"}})
+	b.start(testcluster.Config{Brokers: 3, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "the secret of these hosts"}})
 	b.must(base.Sleep(t.Context(), meets))
 	return b
 }

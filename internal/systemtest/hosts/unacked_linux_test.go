@@ -25,7 +25,7 @@ func TestAConsumerKeepsItsMessageWhileBusyBrokersLoseTheirLink(t *testing.T) {
 		closesAfter = 1800 * time.Millisecond
 	)
 	b := newBed(t, 3)
-	b.startBrokers(testcluster.Config{Brokers: 3, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "hosts"}})
+	b.startBrokers(testcluster.Config{Brokers: 3, Hosts: b.network.Hosts(), Args: []string{"--cluster-secret", "the secret of these hosts"}})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	b1, b2, b3 := b.cluster.Brokers[0], b.cluster.Brokers[1], b.cluster.Brokers[2]

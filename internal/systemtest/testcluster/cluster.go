@@ -34,6 +34,8 @@ type Config struct {
 	// Direct connects the brokers without wires. A wire is a proxy in this process that normally
 	// carries the traffic between two brokers. Without wires, Cut has no effect.
 	Direct bool
+	// Records makes the wires keep all bytes: see Cluster.Recordings.
+	Records bool
 	// MQTT gives each broker a listener for MQTT. It needs brokers on loopback.
 	MQTT bool
 	// Stream does the same for the stream protocol.
@@ -154,6 +156,9 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 			if err != nil {
 				return err
 			}
+			if config.Records {
+				w.Record()
+			}
 			c.wires[[2]int{b.index, other.index}] = w
 			address = w.Address()
 		}
@@ -173,6 +178,14 @@ func (c *Cluster) connect(config Config, host string, b *Broker) error {
 		b.args = append(b.args, "--cluster", strings.Join(list, ","))
 	}
 	return nil
+}
+
+// Recordings returns the connections between the brokers so far. REQUIRES: Config.Records.
+func (c *Cluster) Recordings() (all []proxy.Recording) {
+	for _, w := range c.wires {
+		all = append(all, w.Recordings()...)
+	}
+	return all
 }
 
 // Join launches one more broker, which joins the others, and does not wait until it serves. The new

@@ -31,7 +31,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	}
 	old := BuildRelease(t, *released)
 	today := systemtest.Binary(t)
-	r := startRelease(t, old)
+	r := startRelease(t, old, "--cluster-secret", "the secret of an upgraded cluster")
 	b := r.cluster.Brokers
 	r.until("the members are in the topology", func() bool { return r.describe(b[0]).Brokers[2].Number == 3 })
 	before := r.formatLevel(b[0])
@@ -164,9 +164,10 @@ func (r *run) publishConfirmed(ch *amqp091.Channel, queue string, headers amqp09
 }
 
 // startRelease starts three brokers that run the given binary, and their clients.
-func startRelease(t *testing.T, binary string) *run {
+func startRelease(t *testing.T, binary string, args ...string) *run {
 	t.Helper()
 	config := Config{Binary: binary, Dir: directory(t), Brokers: 3, MQTT: true, Stream: true, Args: []string{"--groups", "2", "--copies", "3"}}
+	config.Args = append(config.Args, args...)
 	return startConfig(t, config).withClients(quorum("majority"))
 }
 

@@ -43,9 +43,11 @@ type Proxy struct {
 	changed  sync.Cond // signals a change of mu.modes or mu.conns
 	mu       struct {
 		sync.Mutex
-		modes   [2]Mode           // by direction. Invariant: both are Broken, or neither
-		conns   map[net.Conn]bool // the open connections, to both sides
-		rewrite func(io.Reader) io.Reader
+		modes      [2]Mode           // by direction. Invariant: both are Broken, or neither
+		conns      map[net.Conn]bool // the open connections, to both sides
+		rewrite    func(io.Reader) io.Reader
+		records    bool
+		recordings []*Recording
 	}
 }
 
@@ -133,11 +135,11 @@ func (p *Proxy) serve(near net.Conn) {
 	p.mu.Lock()
 	rewrite := p.mu.rewrite
 	p.mu.Unlock()
-	var sent io.Reader = near
+	sent, received := p.recorded(near, far)
 	if rewrite != nil {
-		sent = rewrite(near)
+		sent = rewrite(sent)
 	}
-	p.running.Go(func() { p.carry(far, far, near, fromTarget) })
+	p.running.Go(func() { p.carry(received, far, near, fromTarget) })
 	p.carry(sent, near, far, toTarget)
 }
 

@@ -6,6 +6,7 @@
 //	the data directories of the other brokers     incarnations.go
 //	the log positions of dropped replicas         promises.go
 //	the backbone of a broker that began alone     opened.go
+//	whether plain text is still allowed           stage.go
 //	a recovery that is under way                  survive.go
 //
 // Each write is atomic and durable (directory.go). A checksummed second copy repairs a damaged file (shadows.go).

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 )
 
-// MinSecret is the minimum length that a new cluster's secret should have, in bytes.
+// MinSecret is the minimum length of a new cluster's secret, in bytes.
 const MinSecret = 16
 
 // Endpoint holds the settings with which this broker reaches the other brokers. The settings change when
@@ -48,6 +49,18 @@ func NewEndpoint(data datadir.Directory, c backbone.Config) *Endpoint {
 
 // Config returns the current settings.
 func (l *Endpoint) Config() backbone.Config { return *l.config.Load() }
+
+// checkNewSecret returns an error if the secret is too short to be the key of a new cluster's traffic. An existing
+// cluster keeps its secret, also for brokers that join it. On loopback, a cluster needs no secret at all.
+func (l *Endpoint) checkNewSecret() error {
+	c := l.Config()
+	isKey := c.NATS == "" && c.TLS == nil && !backbone.IsLoopback(address.Host(cmp.Or(c.Listen, c.Peers[c.Name])))
+	if !isKey || len(c.Secret) >= MinSecret {
+		return nil
+	}
+	return fmt.Errorf("the cluster secret has %d characters, and a new cluster needs %d: an eavesdropper could guess it; create one with openssl rand -hex 32",
+		len(c.Secret), MinSecret)
+}
 
 // AcceptSecret lets other brokers log in with the given secret as well as with this broker's own. An operator can then
 // change the cluster's secret by restarting one broker after another.

@@ -172,8 +172,12 @@ func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 	defer listener.Close()
 	stopListening := l.listen(ctx, f, listener.AskConnected)
 	defer stopListening()
-	if isFound, err := l.awaitSighting(ctx, f); !isFound {
+	isFound, err := l.awaitSighting(ctx, f)
+	if err != nil {
 		return err
+	}
+	if !isFound {
+		return l.checkNewSecret()
 	}
 	members, err := l.awaitReturn(ctx, f, listener.AskConnected)
 	if err != nil {

@@ -73,11 +73,11 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 		case delay > 0 && e.hasMajority(): // The founders still listen for a former cluster.
 			timer.Reset(min(delay, surveyInterval))
 		case e.isUnanimous():
-			return m.endFounding()
+			return m.foundNew()
 		case !f.NeedsAll && e.isUnopposed() && e.hasMajority() && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
 				"missing", e.after.Missing, "to prevent it", "--founders all")
-			return m.endFounding()
+			return m.foundNew()
 		case timer.hasFired && e.lacksAnswers():
 			f.Waits(e.answers.whyWait(e.after.Missing))
 		}
@@ -152,6 +152,14 @@ func (m *meeting) remainingDelay(agreed []string, delay time.Duration, now time.
 		m.agreed, m.since = agreed, now
 	}
 	return delay - now.Sub(m.since)
+}
+
+// foundNew lets this broker vote in a cluster that doesn't exist yet.
+func (m *Member) foundNew() error {
+	if err := m.Endpoint.checkNewSecret(); err != nil {
+		return err
+	}
+	return m.endFounding()
 }
 
 // endFounding lets this broker vote. From then on, it also watches for its own removal, as any member does.
