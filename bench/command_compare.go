@@ -22,7 +22,8 @@ func compareCommand(binary string) *cli.Command {
 		"broker 'mosquitto' is the system's too, and takes part only in the scenarios of MQTT. The\n" +
 		"others are built into this program. The broker 'jetstream' is a NATS server that syncs\n" +
 		"its disk every two minutes; 'jetstream-sync' syncs every write. The broker 'null'\n" +
-		"stores nothing, so it shows the upper limit for this machine and client.\n\n" +
+		"stores nothing, so it shows the upper limit for this machine and client. The broker\n" +
+		"'with-secret' is MirrorMQ with a cluster secret, which encrypts the traffic between brokers.\n\n" +
 		"NAME=PATH is another build of mirrormq, which the results call NAME:\n\n" +
 		"   mirrormq bench compare --against old=/usr/bin/mirrormq --driver lean --no-worse\n\n" +
 		noWorseHelp() + "\n\n" +

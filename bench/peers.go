@@ -39,7 +39,7 @@ type Peer struct {
 }
 
 // PeerNames lists the names that PeerOf accepts.
-var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null", "mosquitto"}
+var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null", "mosquitto", "with-secret"}
 
 // PeerOf returns the named peer. binary is the path of the mirrormq program, which contains every
 // peer except RabbitMQ and mosquitto.
@@ -47,6 +47,8 @@ func PeerOf(name, binary string) (Peer, error) {
 	switch name {
 	case "mirrormq":
 		return mirrorMQ(launch.MirrorMQ{Binary: binary}), nil
+	case "with-secret":
+		return mirrorMQ(launch.MirrorMQ{Binary: binary, Label: name, HasSecret: true}), nil
 	case "rabbitmq":
 		// A quorum queue's first leader is the broker at which the queue was declared.
 		first := func(context.Context, *launch.Cluster, string) (int, error) { return 0, nil }

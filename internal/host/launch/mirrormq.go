@@ -18,6 +18,8 @@ type MirrorMQ struct {
 	Binary string
 	// Label distinguishes builds in reports. The default is "mirrormq".
 	Label string
+	// HasSecret gives a cluster a secret, so that its brokers encrypt their traffic.
+	HasSecret bool
 }
 
 // Name implements Program.
@@ -39,6 +41,9 @@ func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	}
 	if len(c.members) > 0 {
 		args = append(args, "--backbone", fmt.Sprintf("127.0.0.1:%d", c.peerPort), "--cluster", memberList(c.members))
+		if m.HasSecret {
+			args = append(args, "--cluster-secret", c.secret)
+		}
 	}
 	if c.MQTT {
 		args = append(args, "--mqtt", c.MQTTAddress())
