@@ -232,14 +232,14 @@ data: /var/lib/mirrormq
 #join: [10.0.0.1:6222, 10.0.0.2:6222]
 
 # The listen address for other brokers, if it differs from this broker's address in the list.
-#backbone: 0.0.0.0:6222
+#backbone: ":6222"
 
-# Any process that knows this secret can act as a broker. Create one with openssl rand -hex 32.
-# Prefer the file to cluster-secret.
+# This secret encrypts the traffic between brokers, and any process that knows it can act as one.
+# Create one with openssl rand -hex 32. Prefer the file to cluster-secret.
 #cluster-secret-file: /etc/mirrormq/secret
 #cluster-secret: 0123456789abcdef
 
-# TLS between the brokers: a certificate for this broker's host, its key, and the CA that signed
+# Certificates between the brokers: one for this broker's host, its key, and the CA that signed
 # all brokers' certificates.
 #cluster-tls-cert: /etc/mirrormq/b1.pem
 #cluster-tls-key: /etc/mirrormq/b1.key
