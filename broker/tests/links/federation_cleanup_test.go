@@ -211,3 +211,39 @@ func TestARenamedClusterKeepsTheExchangeOfAQueueInUse(t *testing.T) {
 		t.Fatal(bt.BrokenPromise + "the clean-up has deleted the exchange of a queue in use; want it kept")
 	}
 }
+
+func TestAnEndedLinkLeavesItsWaitingMessagesAtTheUpstream(t *testing.T) {
+	t.Parallel()
+	displace := func(down *site) {
+		down.change("PUT", "policies/VHOST/other", `{"pattern":".*","priority":9,"definition":{"alternate-exchange":"rest"}}`)
+	}
+	for name, c := range map[string]struct {
+		keys string
+		end  func(down *site)
+	}{
+		"another policy wins":       {"", displace},
+		"it wins at a quorum queue": {`,"queue-type":"quorum"`, displace},
+		"the upstream is deleted":   {"", func(down *site) { down.change("DELETE", "parameters/federation-upstream/VHOST/source", "") }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			up, down := twoSites(t)
+			line, deliveries := up.proxy(), down.read("#")
+			down.federate("news", up.uriAt(line.Address()), c.keys)
+			up.awaitKeys("#")
+			line.Break()
+			down.awaitLink(apitypes.LinkTerminated, "")
+			up.tell("first second")
+			c.end(down)
+			wait.For(t, "the link to end", func() bool { return len(down.links()) == 0 })
+			line.Heal()
+			up.awaitKeys() // The queue collects no more messages.
+			if len(up.helpers("queues")) != 1 {
+				t.Fatal(bt.BrokenPromise + "the clean-up has deleted a queue with messages; want it kept")
+			}
+
+			bt.Try(t, down.broker, bt.Guest, "DELETE", "policies/"+down.vhost+"/other", "")
+			down.federate("news", up.uriAt(line.Address()), c.keys)
+			expectWords(t, deliveries, "first second")
+		})
+	}
+}

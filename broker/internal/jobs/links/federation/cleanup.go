@@ -11,9 +11,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// cleanUp deletes the upstream queue and the internal exchanges of an exchange link that was removed
-// or changed. It keeps them if a current link still uses that queue. A link that keeps its resources
-// gives them up only after a rename of this cluster, once their messages have passed.
+// cleanUp deletes the internal exchanges of an exchange link that was removed or changed, and its upstream
+// queue unless that has messages. It keeps them if a current link still uses that queue. A link that keeps its
+// resources gives them up only after a rename of this cluster, once their messages have passed.
 func (l *federationLink) cleanUp(ctx context.Context, a *link.Attempt) error {
 	successors := l.successors(a)
 	isRenamed := slices.ContainsFunc(successors, func(next *federationLink) bool { return next.here.Cluster != l.here.Cluster })
@@ -79,15 +79,14 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *link.Attemp
 	case next == nil && l.keepsResources:
 		return nil
 	case next == nil:
+		return from.Explain(l.retire(a, from, queue))
 	case next.upstreamQueue(from.Vhost) == queue:
 		return nil
-	default:
-		err = l.handOver(ctx, a, from, next)
 	}
-	if err != nil {
+	if err := l.handOver(ctx, a, from, next); err != nil {
 		return err
 	}
-	return from.Explain(l.deleteUnused(from, queue, next != nil))
+	return from.Explain(l.deleteEmptied(from, queue))
 }
 
 // errQueueInUse makes the engine repeat a clean-up, which then looks for successors again.
@@ -96,27 +95,62 @@ var errQueueInUse = errors.New("the queue still has a consumer, which may hold m
 // errQueueNotEmpty makes the engine repeat a handover.
 var errQueueNotEmpty = errors.New("the queue has got more messages")
 
-// deleteUnused deletes the link's queue and its internal exchanges, unless they are in use. The conditions
-// protect the consumers that don't heed the lock, such as older releases. RabbitMQ refuses them for a quorum queue.
-func (l *federationLink) deleteUnused(e *pumps.End, queue string, ifEmpty bool) error {
+// unbindUnused deletes the internal exchanges of a queue, so that the queue stops filling. It returns how many
+// messages the queue has then. It changes nothing if the queue has a consumer, which may be another cluster of the
+// same name, or an older release that doesn't heed the lock.
+func unbindUnused(e *pumps.End, queue string) (messages int, err error) {
+	if _, err := countUnused(e, queue); err != nil {
+		return 0, err
+	}
+	if err := deleteInternalExchanges(e, queue); err != nil {
+		return 0, err
+	}
+	return countUnused(e, queue)
+}
+
+// countUnused returns the number of a queue's messages, or errQueueInUse. A missing queue has none.
+func countUnused(e *pumps.End, queue string) (messages int, err error) {
 	found, err := e.FindQueue(queue)
+	switch {
+	case found == nil || err != nil:
+		return 0, err
+	case found.Consumers > 0:
+		return 0, errQueueInUse
+	}
+	return found.Messages, nil
+}
+
+// retire ends the queue of a link without a successor. A link also ends when an unrelated policy wins, or its exchange
+// is auto-deleted, so nobody may have meant to give up the waiting messages. Their queue stays for a later link.
+func (l *federationLink) retire(a *link.Attempt, e *pumps.End, queue string) error {
+	messages, err := unbindUnused(e, queue)
 	if err != nil {
 		return err
 	}
-	if found != nil && found.Consumers > 0 {
-		return errQueueInUse
+	if messages > 0 {
+		a.Config.Logger.Warn("an ended federation link leaves its waiting messages at the upstream; define the link again to get them, or delete the queue there",
+			"vhost", l.id.Vhost, "exchange", l.id.Name, "upstream", l.id.Upstream, "queue", queue, "messages", messages)
+		return nil
 	}
-	if found != nil && found.Messages > 0 && ifEmpty {
-		return errQueueNotEmpty
-	}
-	takesConditions := l.queueType != "quorum"
-	if ifEmpty && !takesConditions {
-		return nil // The queue stays, because a message may arrive after the count.
-	}
-	if _, err := e.Channel.QueueDelete(queue, takesConditions, ifEmpty, false); err != nil {
+	// RabbitMQ refuses the conditions for a quorum queue. Only a message that was published as the link ended can
+	// arrive after the count.
+	takesConditions := l.queueType != "quorum" || siteOf(e).ClusterID != ""
+	_, err = e.Channel.QueueDelete(queue, takesConditions, takesConditions, false)
+	return err
+}
+
+// deleteEmptied deletes the link's queue after handOver.
+func (l *federationLink) deleteEmptied(e *pumps.End, queue string) error {
+	switch messages, err := countUnused(e, queue); {
+	case err != nil:
 		return err
+	case messages > 0:
+		return errQueueNotEmpty
+	case l.queueType == "quorum":
+		return nil // RabbitMQ refuses the conditions for it, and a message may arrive after the count.
 	}
-	return deleteInternalExchanges(e, queue, true)
+	_, err := e.Channel.QueueDelete(queue, true, true, false)
+	return err
 }
 
 // successorAt returns a successor whose URIs lead to the given site, or nil. Different URIs may lead to
@@ -158,23 +192,9 @@ func (l *federationLink) handOver(ctx context.Context, a *link.Attempt, from *pu
 		return errors.New("the link under the cluster's new name does not run yet")
 	}
 	queue := l.upstreamQueue(from.Vhost)
-	if found, err = from.FindQueue(queue); found == nil || err != nil {
+	messages, err := unbindUnused(from, queue)
+	if messages == 0 || err != nil {
 		return from.Explain(err)
-	}
-	if found.Consumers > 0 { // It may be another cluster of the old name, which needs the exchanges.
-		return errQueueInUse
-	}
-	if err := deleteInternalExchanges(from, queue, false); err != nil {
-		return from.Explain(err)
-	}
-	if found, err = from.FindQueue(queue); found == nil || err != nil {
-		return from.Explain(err)
-	}
-	if found.Consumers > 0 {
-		return errQueueInUse
-	}
-	if found.Messages == 0 {
-		return nil
 	}
 	to, err := pumps.Dial(ctx, a, []string{pumps.LocalURI(l.id.Vhost)})
 	if err != nil {
@@ -182,13 +202,13 @@ func (l *federationLink) handOver(ctx context.Context, a *link.Attempt, from *pu
 	}
 	pump := l.exchangePump(a, from, to, queue)
 	defer func() { pump.To.Close() }()
-	pump.Limit = found.Messages
+	pump.Limit = messages
 	return pump.Run(ctx, a)
 }
 
-func deleteInternalExchanges(e *pumps.End, queue string, ifUnused bool) error {
+func deleteInternalExchanges(e *pumps.End, queue string) error {
 	for _, suffix := range suffixes {
-		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), ifUnused, false); err != nil {
+		if err := e.Channel.ExchangeDelete(internalExchange(queue, suffix), false, false); err != nil {
 			return err
 		}
 	}

@@ -146,7 +146,7 @@ const upstreamColumns = ({ edit, remove }: Dialogs): Column<Parameter>[] => [
         remove={() =>
           remove({
             title: `Delete upstream “${name}”?`,
-            text: "Its links stop. Messages that wait at the upstream for a federated exchange are deleted.",
+            text: "Its links stop. Messages that wait for a federated exchange stay at the upstream.",
             path: at`parameters/federation-upstream/${vhost}/${name}`,
           })
         }
