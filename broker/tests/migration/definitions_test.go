@@ -69,13 +69,17 @@ const exportOfRabbitMQ4 = `{
 "global_parameters":[{"name":"cluster_name","value":"rabbit@old"},{"name":"team","value":"shop"}],
 "policies":[{"name":"ha","vhost":"/","pattern":"^plain","definition":{"ha-mode":"all"}},
   {"name":"many","vhost":"/","pattern":"^patient$","definition":{"delivery-limit":99}},
+  {"name":"letters","vhost":"/","pattern":"^(capped|overruled)$","definition":{"dead-letter-exchange":"shop"}},
+  {"name":"higher","vhost":"/","pattern":"^overruled$","priority":1,"definition":{"max-length":8}},
   {"name":"federate","vhost":"/","pattern":"^shop$","apply-to":"exchanges","definition":{"federation-upstream-set":"none","alternate-exchange":"amq.fanout"}}],
 "parameters":[{"component":"operator_policy","vhost":"/","name":"default_operator_policy_AWS_managed","value":{"pattern":".*","definition":{"queue-version":2}}},
   {"component":"operator_policy","vhost":"/","name":"cap","value":{"pattern":"^capped$","priority":3,"definition":{"max-length":7}}},
   {"component":"shovel","vhost":"/","name":"carry","value":{"src-uri":"amqp://","src-queue":"plain","dest-uri":"amqp://","dest-queue":"lavin"}}],
 "exchanges":[{"name":"shop","vhost":"/","type":"topic"},{"name":"later","vhost":"/","type":"x-jms-topic"},{"name":"broken","vhost":"/","type":"topic","durable":1}],
 "queues":[{"name":"plain","vhost":"/"},{"name":"lavin","vhost":"/","arguments":{"x-delivery-limit":3,"x-max-length":9}},
-  {"name":"jobs","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"patient","vhost":"/","arguments":{"x-queue-type":"quorum"}},
+  {"name":"bare","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"overruled","vhost":"/","arguments":{"x-queue-type":"quorum"}},
+  {"name":"misspelt","vhost":"/","arguments":{"x-queue-type":"quorum","x-dead-letter-exchange":"shpo"}},
+  {"name":"jobs","vhost":"/","arguments":{"x-queue-type":"quorum","x-dead-letter-exchange":"amq.fanout"}},{"name":"patient","vhost":"/","arguments":{"x-queue-type":"quorum"}},
   {"name":"capped","vhost":"/","arguments":{"x-queue-type":"quorum"}},{"name":"own","vhost":"/","arguments":{"x-queue-type":"quorum","x-delivery-limit":50}},
   {"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}},{"name":"listener","vhost":"/","durable":false,"auto_delete":true}],
 "bindings":[{"source":"shop","vhost":"/","destination":"jobs","destination_type":"queue","routing_key":"job"},
@@ -86,7 +90,7 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	t.Parallel()
 	s := startSides(t)
 	old := bt.NewClient(t, s.old)
-	for _, name := range []string{"plain", "lavin", "jobs", "patient", "capped", "own"} {
+	for _, name := range []string{"plain", "lavin", "jobs", "patient", "capped", "own", "bare", "overruled", "misspelt"} {
 		old.Declare(name, nil)
 	}
 	s.serveExport(map[string]string{"/api/definitions": exportOfRabbitMQ4, "/api/overview": `{"product_name":"RabbitMQ","product_version":"4.1.0"}`})
@@ -101,7 +105,7 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 	if !slices.EqualFunc(m.LeftOut, want, strings.HasPrefix) {
 		t.Errorf("the migration left out %q, want texts that begin with %q", m.LeftOut, want)
 	}
-	if want := (apitypes.MigrationTotals{Users: 1, Policies: 4, Exchanges: 1, Queues: 7, Bindings: 2}); m.Made != want {
+	if want := (apitypes.MigrationTotals{Users: 1, Policies: 6, Exchanges: 1, Queues: 10, Bindings: 2}); m.Made != want {
 		t.Errorf("the migration made %+v, want %+v", m.Made, want)
 	}
 	bt.Request(t, s.here, "app:secret", "GET", "whoami", "", 200)
@@ -115,14 +119,17 @@ func TestMakeAdaptsTheOldDefinitions(t *testing.T) {
 		t.Errorf("the cluster's name is %s, want its own name", got)
 	}
 	for queue, want := range map[string]string{
-		"jobs": `{"delivery-limit":20}`, "patient": `{"delivery-limit":99}`, "capped": `{"delivery-limit":20,"max-length":7}`, "own": `{}`,
+		"jobs": `{"delivery-limit":20}`, "patient": `{"delivery-limit":99}`, "own": `{}`,
+		"capped": `{"dead-letter-exchange":"shop","delivery-limit":20,"max-length":7}`,
+		// These have no dead-letter exchange, so a limit would drop their messages.
+		"bare": `{}`, "overruled": `{"max-length":8}`, "misspelt": `{}`,
 	} {
 		got := bt.Get[map[string]json.RawMessage](t, s.here, "queues/%2f/"+queue)["effective_policy_definition"]
 		if string(got) != want {
 			t.Errorf("the policies of the queue %s say %s, want %s", queue, got, want)
 		}
 	}
-	bt.NewClient(t, s.here).Declare("jobs", amqp091.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
+	bt.NewClient(t, s.here).Declare("capped", amqp091.Table{"x-queue-type": "quorum"}) // The limit must not refuse a client's declaration.
 
 	s.request("drain")
 	s.awaitStep(apitypes.StepReady)

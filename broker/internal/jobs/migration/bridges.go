@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links/pumps"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/bridge"
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/copier"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/migration/oldbroker"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -34,13 +35,23 @@ func newBridges(s *session, vhost string) *bridges {
 			b.updateCounts(queue)
 			return s.counts.store(ctx)
 		},
-		DeliveryLimit: func(q *topology.Queue) int64 { return int64(s.copying.Metadata.Settings(q).DeliveryLimit) },
+		DeliveryLimit: s.deliveryLimit,
 		// From 4.3 on, a dead consumer keeps its messages for a while, and later ones would overtake them.
 		HasDeadNode: func() bool { return s.hasDeadNode.Load() && !oldbroker.IsRabbitMQ(s.oldBroker, 4, 3) },
 		Rewrite:     s.rewriteReplyTo(vhost),
 		Poll:        s.timing.Poll, Turn: s.timing.Turn, MaxPause: s.timing.MaxRetry,
 	})
 	return b
+}
+
+// deliveryLimit returns the limit at which one of the two sides drops a queue's message, or 0. The old broker's default
+// counts also where this cluster has not copied it.
+func (s *session) deliveryLimit(q *topology.Queue) int64 {
+	here := int64(s.copying.Metadata.Settings(q).DeliveryLimit)
+	if here == 0 && q.Type == "quorum" && q.Argument("x-delivery-limit") == nil && oldbroker.IsRabbitMQ(s.oldBroker, 4, 0) {
+		return copier.DefaultDeliveryLimit
+	}
+	return here
 }
 
 // hasWorker reports whether the bridge of a queue may have a consumer. Safe from any goroutine.

@@ -23,7 +23,7 @@ type Config struct {
 	Mode Mode
 	// Ordered names the queues that pass messages one way only.
 	Ordered []string
-	// DeliveryLimit returns a queue's delivery limit in this cluster, or 0 if there is none.
+	// DeliveryLimit returns a queue's delivery limit, or 0 if neither side is known to have one.
 	DeliveryLimit func(*topology.Queue) int64
 	// HasDeadNode reports whether the old broker has lost a node, and has requeued the messages of its consumers.
 	HasDeadNode func() bool

@@ -168,8 +168,7 @@ func (s *session) fail(q *queue, problem string) {
 	q.locked(func() { q.mu.pumpProblem = problem })
 }
 
-// deliveryLimit returns the queue's limit in this cluster, or 0. The limit is this broker's default, or
-// the migration has copied it from the old broker.
+// deliveryLimit returns the queue's limit, or 0.
 func (s *session) deliveryLimit(q *queue) int64 {
 	if q.record == nil {
 		return 0

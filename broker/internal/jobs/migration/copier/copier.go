@@ -188,7 +188,7 @@ func (c *Copier) importPart(ctx context.Context, part *definitions.File, old *ad
 	c.config.Metadata.View(func(s *topology.State) { keepQueueTypes(part, s) })
 	if old.limitsDeliveries {
 		var fresh map[object]bool
-		c.config.Metadata.View(func(s *topology.State) { fresh = newQuorumQueues(part, s) })
+		c.config.Metadata.View(func(s *topology.State) { fresh = withDeadLetters(newQuorumQueues(part, s), old.file, s) })
 		added = limitDeliveries(part, old.file, fresh)
 	}
 	done, err := c.config.Definitions.Import(ctx, part, definitions.Options{By: c.config.Owner, Fence: c.config.Fence, SkipInvalid: true, DryRun: dryRun})

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// defaultDeliveryLimit applies to a quorum queue without a limit of its own, from RabbitMQ 4.0 on.
-	defaultDeliveryLimit = 20
+	// DefaultDeliveryLimit applies to a quorum queue without a limit of its own, from RabbitMQ 4.0 on.
+	DefaultDeliveryLimit = 20
 	deliveryLimit        = "delivery-limit"
+	deadLetterExchange   = "dead-letter-exchange"
 	// maxNames bounds the bytes of queue names in one policy's pattern. The topology allows 4,096 steps.
 	maxNames = 2000
 )
@@ -32,6 +33,46 @@ func newQuorumQueues(d *definitions.File, s *topology.State) map[object]bool {
 		}
 	}
 	return queues
+}
+
+// withDeadLetters returns those of the queues whose dead-letter exchange exists, in the file or in this cluster.
+// RabbitMQ's default limit would make the others drop messages, which nobody has asked for.
+func withDeadLetters(queues map[object]bool, all *definitions.File, s *topology.State) map[object]bool {
+	if len(queues) == 0 {
+		return nil
+	}
+	inFile := make(map[[2]string]bool)
+	for _, x := range all.Exchanges {
+		inFile[[2]string{x.Is.Vhost, x.Is.Name}] = true
+	}
+	winners := winningPolicies(all)
+	kept := make(map[object]bool)
+	for _, one := range all.Queues {
+		q := queueNamed(one.Is.Vhost, one.Is.Name)
+		exchange, has := one.Is.Arguments["x-"+deadLetterExchange].(string)
+		if p := winners[q]; p != nil && !has {
+			exchange, has = p.Definition[deadLetterExchange].(string)
+		}
+		isBuiltIn := exchange == "" || strings.HasPrefix(exchange, "amq.") // Its vhost may not exist yet.
+		if queues[q] && has && (isBuiltIn || inFile[[2]string{q.vhost, exchange}] || s.Exchange(q.vhost, exchange) != nil) {
+			kept[q] = true
+		}
+	}
+	return kept
+}
+
+// winningPolicies returns the policy that applies to each queue of a file, apart from its operator policy.
+func winningPolicies(all *definitions.File) map[object]*policies.Policy {
+	winners := make(map[object]*policies.Policy)
+	for i := range all.Policies {
+		p := &all.Policies[i].Is
+		for name := range all.QueuesOf(p) {
+			if q := queueNamed(p.Vhost, name); !p.Operator && (winners[q] == nil || p.Priority > winners[q].Priority) {
+				winners[q] = p
+			}
+		}
+	}
+	return winners
 }
 
 // limitDeliveries adds operator policies to part, which give the default limit to the given queues. It
@@ -69,7 +110,7 @@ func limitDeliveries(part, all *definitions.File, queues map[object]bool) (warni
 		for _, some := range splitNames(names) {
 			p := limitPolicy(g.vhost, some, g.replaced)
 			part.Policies = append(part.Policies, definitions.Defined[policies.Policy]{Is: p, At: definitions.Position{Section: "policies", Name: p.Name, Vhost: p.Vhost}})
-			warnings = append(warnings, fmt.Sprintf("the operator policy '%s' in '%s' keeps RabbitMQ's default delivery limit of %d; quorum queues in it: %d", p.Name, p.Vhost, defaultDeliveryLimit, len(some)))
+			warnings = append(warnings, fmt.Sprintf("the operator policy '%s' in '%s' keeps RabbitMQ's default delivery limit of %d; quorum queues in it: %d", p.Name, p.Vhost, DefaultDeliveryLimit, len(some)))
 		}
 	}
 	slices.Sort(warnings)
@@ -93,7 +134,7 @@ func splitNames(names []string) (lists [][]string) {
 func limitPolicy(vhost string, names []string, replaced *policies.Policy) policies.Policy {
 	p := policies.Policy{
 		Vhost: vhost, Operator: true, ApplyTo: "quorum_queues", Pattern: "^(?:" + strings.Join(names, "|") + ")$",
-		Definition: amqp.Table{deliveryLimit: int64(defaultDeliveryLimit)},
+		Definition: amqp.Table{deliveryLimit: int64(DefaultDeliveryLimit)},
 	}
 	if replaced != nil {
 		p.Priority = replaced.Priority + 1
