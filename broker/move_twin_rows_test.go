@@ -49,7 +49,8 @@ var twinRows = []twinRow{
 	{"delete if unused, in use", nil, "fill 200; A consume 1; A next 1", "delete if-unused", "delete if-unused; purge"},
 	{"delete if unused", nil, "publish a", "delete if-unused", ""},
 	{"delete if empty, not empty", nil, "publish a", "delete if-empty", "delete if-empty"},
-	{"delete if empty", nil, "publish a; A get", "delete if-empty", ""},
+	{"delete if empty, unacked", nil, "publish a; A get", "delete if-empty", "delete if-empty"},
+	{"delete if empty", nil, "publish a; A take", "delete if-empty", ""},
 	{"exclusive consumer", nil, "A consume 1 exclusive", "B consume 1", "B consume 1; publish a; A next 1"},
 	{"exclusive consumer comes second", nil, "A consume 1", "B consume 1 exclusive", "B consume 1 exclusive"},
 

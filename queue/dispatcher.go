@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 var (
@@ -231,6 +232,20 @@ func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 		return dq.unreadyExcept(requeuing, pausing)
 	}
 	return nil
+}
+
+// Leaving returns the messages of a queue that only await their Settle op, for AppendDeleteEmpty. Unlike NotReady, it
+// omits the messages that a client holds or that Claim has reserved, because those may come back.
+func (d *Dispatcher) Leaving(q entry.QueueID) (ids []entry.Range) {
+	if dq := d.find(q); dq != nil {
+		dq.owners.each(0, func(id uint64, owner uint32) bool {
+			if isSettling(owner) && owner != settlingAs(figures.Moved) {
+				ids = entry.AppendID(ids, entry.MessageID(id))
+			}
+			return true
+		})
+	}
+	return ids
 }
 
 // unreadyExcept returns the messages that are not ready, except for those in the given states.

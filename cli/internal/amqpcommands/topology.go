@@ -217,7 +217,7 @@ func DeleteCommand() *cli.Command {
 			Name: "queue", Usage: "delete a queue and its messages", ArgsUsage: "NAME",
 			Description: `Examples:
    mirrormq queue delete orders --if-empty --if-unused`,
-			Flags:  amqpFlags(unused, ifExists, &cli.BoolFlag{Name: "if-empty", Usage: "only if no message waits in it"}, jsonFlag()),
+			Flags:  amqpFlags(unused, ifExists, &cli.BoolFlag{Name: "if-empty", Usage: "only if it has no ready, unacked or delayed message"}, jsonFlag()),
 			Action: cmdline.WithArgument("a queue's name", deleteQueue),
 		}, {
 			Name: "exchange", Usage: "delete an exchange and its bindings", ArgsUsage: "NAME",

@@ -23,12 +23,13 @@ func fields(patterns ...string) *regexp.Regexp {
 }
 
 var knownDifferences = []known{
-	{"| [delivery limit]", nil},          // Each quorum queue names its limit.
-	{"- **Requeue position.**", nil},     // A quorum queue has at most one unacked message.
-	{"- **[Priorities]", nil},            // A script with a quorum queue sets none.
-	{"- **During a memory alarm**", nil}, // A script then declares and binds nothing.
-	{"- **`basic.get`**", nil},           // No script asks such a queue.
-	{"- **[Dead letters]", nil},          // None goes to a queue that may refuse it.
+	{"| [delivery limit]", nil},             // Each quorum queue names its limit.
+	{"- **Requeue position.**", nil},        // A quorum queue has at most one unacked message.
+	{"- **[Priorities]", nil},               // A script with a quorum queue sets none.
+	{"- **During a memory alarm**", nil},    // A script then declares and binds nothing.
+	{"- **`basic.get`**", nil},              // No script asks such a queue.
+	{"- **[Dead letters]", nil},             // None goes to a queue that may refuse it.
+	{"- **A deletion with if-empty**", nil}, // A script sets it only while the queue has no unacked message.
 	{"| [consumer timeout]", fields("consumers/consumer_timeout")},
 	{"- **`CC`.**", fields("dead letter/CC")},
 	{"- **A nack**", fields("basic.nack/(Multiple|Requeue)")},

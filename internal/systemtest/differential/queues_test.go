@@ -150,7 +150,8 @@ func (s *script) purge() { s.call(administrator, &amqp.QueuePurge{Queue: s.anyQu
 func (s *script) deleteQueue() {
 	q := s.queues[pick(s, workQueues...)]
 	conditions := !q.isQuorum() // RabbitMQ closes the connection if a quorum queue's deletion has one.
-	s.call(administrator, &amqp.QueueDelete{Queue: q.Queue, IfUnused: conditions && s.oneIn(3), IfEmpty: conditions && s.oneIn(3)})
+	ifUnused, ifEmpty := conditions && s.oneIn(3), conditions && s.oneIn(3)
+	s.call(administrator, &amqp.QueueDelete{Queue: q.Queue, IfUnused: ifUnused, IfEmpty: ifEmpty && !s.hasUnacked(q)})
 }
 
 // makeMistake sends a request that closes its channel.

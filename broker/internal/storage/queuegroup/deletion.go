@@ -61,7 +61,7 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 	// These are the two cases at the top of this file, in which the leader can't see all consumers.
 	mayBeUsed := sealed || (there && d.absence.missesConsumer(q))
 	switch {
-	case ifEmpty && (d.replica.Dispatcher.Ready(q) > 0 || sealed):
+	case ifEmpty && (d.hasMessages(q) || sealed):
 		return gateway.ErrNotEmpty
 	case ifUnused && (d.replica.Dispatcher.Consumers(q) > 0 || mayBeUsed):
 		return gateway.ErrInUse
@@ -69,12 +69,19 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 		// The deletion would lose the messages that are being dead-lettered. The gateway waits for them, and asks
 		// again with deadLettered set: see gateway.Requests.Delete.
 		return gateway.ErrDeadLettering
-	case ifEmpty && d.deaths.MayKeep(q):
-		// With the strategy at-least-once, a dead message stays in this queue until its target accepts it. Such
-		// a message is not ready, but the deletion would lose it.
+	case ifEmpty && (d.deaths.HasJobs(q) || d.deaths.MayKeep(q)):
+		// A dead message stays in this queue until its target has it. That may take long with the strategy
+		// at-least-once. Such a message counts as leaving, but the deletion would lose it.
 		return gateway.ErrNotEmpty
 	}
 	return nil
+}
+
+// hasMessages reports whether a queue has ready or unacked messages. Unlike in RabbitMQ, both forbid a deletion with
+// if-empty. A message doesn't count once it is acked or dropped, although the op that removes it may still be waiting.
+func (d *Deletions) hasMessages(q entry.QueueID) bool {
+	dispatcher := d.replica.Dispatcher
+	return dispatcher.Ready(q) > 0 || dispatcher.Unacked(q) > entry.Count(dispatcher.Leaving(q))
 }
 
 // proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
@@ -100,8 +107,8 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 	}
 	s := &raftgroup.Submission{Done: answer, OnApplied: []func(){func() { d.endPending(q) }}}
 	if ifEmpty {
-		// Only ready messages forbid the deletion. The log doesn't know which are unacked, so the op lists those.
-		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.replica.Dispatcher.NotReady(q))
+		// The log doesn't know which messages are about to leave, so the op lists those.
+		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.replica.Dispatcher.Leaving(q))
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
 	}

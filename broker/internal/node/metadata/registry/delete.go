@@ -23,7 +23,7 @@ type Deleter struct {
 
 // DeleteQueue removes q from its group and then from the registry. A crash in between leaves the
 // queue registered but empty; in that case the deletion was never confirmed. As in RabbitMQ,
-// unacked messages don't count for the if-empty condition and for the returned number.
+// the returned number leaves out the unacked messages. Unlike there, those forbid a deletion with if-empty.
 //
 // DeleteQueue may return an if-unused or if-empty error although the caller has set neither condition. That happens
 // if this broker is so slow between the two steps that the Reconciler assumes a crash and recreates the queue, and
