@@ -182,6 +182,10 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.current.touch(q, fx)
 	case Configure:
 		return m.applyConfigure(q, op, fx)
+	case BodySizes:
+		q.applyBodySizes(op.sizes)
+		fx.measured = append(fx.measured, q.id)
+		m.current.touch(q, fx)
 	case NoteConsumer:
 		q.noteConsumer(fx)
 	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Freeze:

@@ -24,6 +24,7 @@ const (
 	sectionStreamCut    = 10
 	sectionAges         = 11
 	sectionRaisedLimits = 12
+	sectionStreamJumps  = 13
 )
 
 // snapshotSections returns the queue's sections in the order of their tags.
@@ -65,6 +66,9 @@ func (q *queueState) snapshotSections() (sections []section) {
 	}
 	if q.raised != (raisedLimits{}) {
 		sections = append(sections, q.raised)
+	}
+	if q.stream != nil && q.stream.jumps != "" {
+		sections = append(sections, jumpsSection(q.stream.jumps))
 	}
 	return sections
 }
@@ -114,6 +118,8 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 			q.restoreAges(in)
 		case sectionRaisedLimits:
 			q.raised.restore(in)
+		case sectionStreamJumps:
+			q.restoreJumps(in)
 		default:
 			in.fail("tag of a section")
 		}

@@ -49,7 +49,7 @@ const (
 	Prioritized Kind = 16
 	// Drop permanently excludes messages from delivery.
 	Drop Kind = 17
-	// DeleteEmpty removes a queue if it has no ready messages.
+	// DeleteEmpty removes a queue if it has no messages but the listed ones.
 	DeleteEmpty Kind = 18
 	// UserProducerSequence is a ProducerSequence that also carries the producer's user.
 	UserProducerSequence Kind = 19
@@ -151,6 +151,8 @@ const (
 	HandOver Kind = 67
 	// Limited precedes an enqueue, and says what happens if a queue has no room for it. See limit_rule.go.
 	Limited Kind = 68
+	// BodySizes tells a byte limit the sizes of the messages that are older than the limit. See body_sizes.go.
+	BodySizes Kind = 69
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -162,7 +164,7 @@ func (k Kind) String() string {
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
 		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored",
-		"copy", "freeze", "hand-over", "limited"}
+		"copy", "freeze", "hand-over", "limited", "body-sizes"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}
@@ -266,10 +268,10 @@ func AppendDelete(dst []byte, q entry.QueueID, ifEmpty bool) []byte {
 }
 
 // AppendDeleteEmpty appends a conditional removal of a queue. It succeeds if all messages of the
-// queue are in notReady (from Dispatcher.NotReady) when the op is applied. The results are the same
+// queue are in the ranges when the op is applied: see Dispatcher.Leaving. The results are the same
 // as for AppendDelete.
-func AppendDeleteEmpty(dst []byte, q entry.QueueID, notReady []entry.Range) []byte {
-	return appendRanges(appendOp(dst, DeleteEmpty, q), notReady)
+func AppendDeleteEmpty(dst []byte, q entry.QueueID, dispensable []entry.Range) []byte {
+	return appendRanges(appendOp(dst, DeleteEmpty, q), dispensable)
 }
 
 // AppendPurge appends the removal of all messages up to the given id, except those in the given

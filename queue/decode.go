@@ -70,7 +70,7 @@ type Op struct {
 	settled uint64 // dead letters, tracked publishes: the sender is finished with all numbers up to this one
 
 	// Ranges holds the messages of all Settle ops, Requeue, Return, Drop, Die and EndDelays. In a Purge it holds the
-	// ids to keep, and in a DeleteEmpty those that are not ready.
+	// ids to keep, and in a DeleteEmpty those that don't forbid the deletion.
 	Ranges      []entry.Range
 	UpTo        entry.MessageID   // Purge, Reserve, Carried; Copy: the message's id
 	IfEmpty     bool              // Delete
@@ -86,6 +86,7 @@ type Op struct {
 	arrival     []byte            // Adopt, TakeOver; HandOver: the queue's whole state
 	seen        SeenKeys          // Remember
 	annotations entry.Annotations // Annotate
+	sizes       []BodySize        // BodySizes
 
 	// These fields belong to the ops of streams.
 	name      []byte       // the name of a producer or a reader
@@ -397,6 +398,8 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Death, op.Ranges = Death{Stream: r.Uint64(), Sequence: readSequence(r)}, b.readRanges()
 	case Annotate:
 		op.Number, op.annotations = r.Uvarint(), readAnnotations(r)
+	case BodySizes:
+		op.sizes = readBodySizes(r)
 	case DeleteOwn:
 		op.Number = r.Uvarint()
 	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate, Freeze:

@@ -212,7 +212,7 @@ func (dl *delayer) makeDue(q *queueState, delayedID uint64, fx *Effects) {
 	q.bytes += uint64(r.size)
 	q.delayed.readySince.put(id, max(dl.current.now, 1))
 	dl.current.touch(q, fx)
-	if q.settings.LimitsBytes {
+	if q.settings.LimitsBytes && details.bodySize != unmeasuredDelayed {
 		q.addBodySize(id, details.bodySizeOr(r.size))
 	}
 	if details.makesRoom {

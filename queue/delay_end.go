@@ -120,6 +120,9 @@ func dropsForRelease(q *queueState, id entry.MessageID) bool {
 		details, _ := q.delayed.details.get(uint64(id))
 		after.bytes += uint64(details.bodySizeOr(r.size))
 	}
+	if q.hasUnmeasured() {
+		after.bytes = q.contentBytes()
+	}
 	return q.settings.ExpiresAtOnce() || q.raised.exceededBy(&q.settings, after)
 }
 

@@ -34,6 +34,7 @@ type delayedMessages struct {
 
 	// The remaining fields are derived from the tables.
 	bytes, bodyBytes uint64
+	unmeasured       int // the number of messages with the size unmeasuredDelayed
 	// Invariant: the heap lists the earliest message of each block of ids, and the message at the top of the heap
 	// is still in the table. Other elements may be repeated, or belong to messages that are gone.
 	earliest dueHeap
@@ -68,7 +69,7 @@ func (r delayedRecord) describe(id uint64, details delayDetails) DelayedMessage 
 // is due. lifetime and bodySize are stored plus 1, so that 0 means absent.
 type delayDetails struct {
 	lifetime  uint64 // the message's own expiration in milliseconds
-	bodySize  uint32 // present if the queue had a byte limit when the message arrived
+	bodySize  uint32 // present if the queue has had a byte limit; may be unmeasuredDelayed
 	makesRoom bool   // the message came with a LimitRule, so it must not push another out
 	orderKey  uint64 // the hash of the message's key in a queue that is ordered by key: see hashOrderKey
 }
@@ -97,10 +98,13 @@ func (d delayDetails) lifetimeIn(s *Settings) (lifetime time.Duration, expires b
 	}
 }
 
-// bodySizeOr returns the size of the body if it was recorded, and otherwise the given size of the whole content.
+// bodySizeOr returns the size that counts for the body. If none was recorded, that is the given size of the content.
 func (d delayDetails) bodySizeOr(size uint32) uint32 {
-	if d.bodySize == 0 {
+	switch d.bodySize {
+	case 0:
 		return size
+	case unmeasuredDelayed:
+		return 0
 	}
 	return d.bodySize - 1
 }
@@ -151,6 +155,9 @@ func (d *delayedMessages) store(id uint64, r delayedRecord, details delayDetails
 	}
 	d.bytes += uint64(r.size)
 	d.bodyBytes += uint64(details.bodySizeOr(r.size))
+	if details.bodySize == unmeasuredDelayed {
+		d.unmeasured++
+	}
 }
 
 // take removes and returns a message. REQUIRES: the message exists.
@@ -165,6 +172,9 @@ func (d *delayedMessages) remove(first, last uint64, fn func(delayedRecord, dela
 		details, _ := d.details.get(id)
 		d.bytes -= uint64(r.size)
 		d.bodyBytes -= uint64(details.bodySizeOr(r.size))
+		if details.bodySize == unmeasuredDelayed {
+			d.unmeasured--
+		}
 		fn(r, details)
 	})
 	d.details.deleteRange(first, last, func(uint64, delayDetails) {})

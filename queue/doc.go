@@ -202,7 +202,7 @@
 //	ReportUnacked        15 | queue(8) | messages(z) | bytes(z) | capacity(v)
 //	Prioritized          16 | priority(1) | an op 1 or 9; comes after ProducerSequence
 //	Drop                 17 | queue(8) | ranges
-//	DeleteEmpty          18 | queue(8) | ranges (not ready)
+//	DeleteEmpty          18 | queue(8) | ranges (dispensable)
 //	UserProducerSequence 19 | producer | user size(v) | user | sequence(v) | an op 1, 9 or 16
 //	Restored             20 | deliveries(v) | redelivered(1) | an op 1, 9 or 16
 //	Adopt                21 | queue(8) | settings size(v) | settings | size(v) | arrival |
@@ -256,6 +256,7 @@
 //	SettleIfStored       64 | queue(8) | ranges
 //	Copy, Freeze and HandOver, 65 to 67: see move.go
 //	Limited              68 | rule(1) | an op 1, 9, 16, 29 or 39; comes after Deduplicated
+//	BodySizes            69 | queue(8) | messages(v) | { id - previous id(v) | body's size(v) }…
 //
 //	death    = stream(8) | sequence(v) | time(8)
 //	producer = vhost size(v) | vhost | name size(v) | name
@@ -387,8 +388,8 @@
 //
 // # Queues of limited length
 //
-// The limits count ready messages, and only the leader knows which messages are ready. x-overflow
-// determines which component enforces the limits:
+// The limits count ready messages, or the bytes of their bodies (body_sizes.go). Only the leader knows which messages
+// are ready. x-overflow determines which component enforces the limits:
 //
 //   - drop-head: after each dispatch, the dispatcher removes the oldest messages until the queue
 //     fits. Under a later leader, the queue might be short enough to keep and deliver those messages.
@@ -401,8 +402,6 @@
 //     number is up to two log entries old. Without consumers the number is exact. The leader also
 //     reports the "capacity": how many more messages the consumers could receive. That many ready
 //     messages are about to be delivered, so they don't count towards the limit.
-//
-// Only a message's body counts towards a byte limit.
 //
 // The machine remembers each session's refused publishes (the last 1024 runs of consecutive ops), so
 // that a resubmission gets the same results. If a resubmitted publish is older than that record and may have hit a full
@@ -436,7 +435,8 @@
 //
 //	section = names, for turns | names, for claims | skew(z) for each segment
 //
-// A third section (tag 10) holds the offset(v) of the latest op CutStream, if there was one.
+// A third section (tag 10) holds the offset(v) of the latest op CutStream, if there was one. A fourth (tag 13)
+// holds a stream's jumps: count(v) | first offset(v)….
 //
 // Each replica encodes the messages of a chunk itself, with package convert. All replicas must get the same bytes, so a
 // release must not change that package's output.

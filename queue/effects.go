@@ -78,8 +78,11 @@ type Effects struct {
 	StaleOffsets []StaleOffset
 	// ForgottenOffsets lists the offsets that streams have dropped because they had reached their limit of names.
 	ForgottenOffsets []ForgottenOffsets
+	// RefusedOffsets lists the offsets that streams did not store, because they had no room for another name.
+	RefusedOffsets []StaleOffset
 
-	leveled []entry.QueueID // the quorum queues that got their levels for other priorities than the default: see quorum_priority.go
+	measured []entry.QueueID // the queues that got an op BodySizes
+	leveled  []entry.QueueID // the quorum queues that got their levels for other priorities than the default: see quorum_priority.go
 
 	ops    []OpResult    // the memory behind each Result.Ops
 	ranges []entry.Range // the memory behind the ranges in the lists above: see keep
@@ -203,6 +206,7 @@ func (fx *Effects) Reset() {
 	fx.DueChanged, fx.Paused, fx.Unpaused = fx.DueChanged[:0], fx.Paused[:0], fx.Unpaused[:0]
 	fx.leveled, fx.Removed, fx.settledCounts = fx.leveled[:0], fx.Removed[:0], fx.settledCounts[:0]
 	fx.StaleOffsets, fx.ForgottenOffsets, fx.Unannotated = nil, nil, nil
+	fx.RefusedOffsets, fx.measured = nil, nil
 	fx.HandedOver, fx.Thawed, fx.Vacated = nil, nil, nil
 	fx.Put = nil // Few entries have this list.
 	clear(fx.Streams)

@@ -93,9 +93,13 @@ func (s *streamState) isFull(limits StreamSettings) bool {
 	return s.bytes+uint64(s.open.Size()) > limits.MaxBytes
 }
 
-// heldBy returns the totals of all messages of a queue that is not a stream: ready, unacked, paused and delayed.
+// heldBy returns the totals of all messages of a queue that is not a stream: ready, unacked, paused and delayed. While
+// a body is unmeasured, the whole contents count, so that a tool leaves enough room.
 func heldBy(q *queueState) totals {
 	delayed := q.delayedTotals()
+	if q.hasUnmeasured() {
+		return totals{uint64(q.messages.live) + delayed.messages, q.contentBytes()}
+	}
 	return totals{uint64(q.messages.live) + delayed.messages, q.bodyBytes + delayed.bytes}
 }
 
@@ -109,7 +113,11 @@ func (r *raisedLimits) raise(q *queueState) { r.raiseTo(&q.settings, heldBy(q)) 
 
 // raiseForDue makes room for a message that has just become due, but not for those that are still delayed.
 func (r *raisedLimits) raiseForDue(q *queueState) {
-	r.raiseTo(&q.settings, totals{uint64(q.messages.live), q.bodyBytes})
+	held := totals{uint64(q.messages.live), q.bodyBytes}
+	if q.hasUnmeasured() {
+		held.bytes = q.bytes
+	}
+	r.raiseTo(&q.settings, held)
 }
 
 func (r *raisedLimits) raiseTo(s *Settings, held totals) {

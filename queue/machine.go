@@ -204,9 +204,9 @@ func (m *Machine) Queue(id entry.QueueID) (Info, bool) {
 	info.Epoch, info.Sealed, info.Frozen = q.fence.epoch, q.fence.sealed, q.fence.frozen
 	info.GetsDeadLetters = !q.received[deadLetters].empty()
 	if q.stream != nil {
-		// Info.Published counts the queue's messages by their last id. A stream has no message ids, so its next offset
-		// takes that place.
-		info.Last = entry.MessageID(q.stream.Next)
+		// Info.Published counts the queue's messages by their last id. A stream has no message ids, so the number of
+		// its offsets takes that place.
+		info.Last = entry.MessageID(q.stream.jumps.Messages(0, q.stream.Next))
 	}
 	q.describeDelayed(&info)
 	q.describePauses(&info)

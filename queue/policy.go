@@ -15,9 +15,8 @@ import (
 // AppendConfigure appends an op that replaces a queue's settings after a policy change. Some settings can't change:
 // Settings.Configured lists them. The op requires format level 1 or higher.
 //
-// As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. When a
-// byte limit is added, existing messages count with their whole content size, because their body
-// sizes were not recorded.
+// As in RabbitMQ, a new TTL applies only to future messages. Other limits apply at once. body_sizes.go says how a
+// new byte limit counts the existing messages.
 func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 	return varint.AppendBytes(appendOp(dst, Configure, q), s.append(nil))
 }
@@ -27,10 +26,12 @@ func AppendConfigure(dst []byte, q entry.QueueID, s Settings) []byte {
 //   - MaxPriority, SingleActive, AutoDelete, HadConsumer and Extra (fields unknown to this release) keep their values.
 //   - A queue neither becomes a stream nor stops being one.
 //   - QuorumPriorities is never turned off. It is turned on only if the queue has no priorities yet.
+//   - Revised is never turned off.
 func (s Settings) Configured(next Settings) Settings {
 	next.QuorumPriorities = s.QuorumPriorities || (next.QuorumPriorities && s.MaxPriority == 0)
 	next.MaxPriority, next.SingleActive, next.Extra = s.MaxPriority, s.SingleActive, s.Extra
 	next.AutoDelete, next.HadConsumer = s.AutoDelete, s.HadConsumer
+	next.Revised = next.Revised || s.Revised
 	if next.Stream.Enabled() != s.Stream.Enabled() {
 		next.Stream = s.Stream
 	}
@@ -50,16 +51,7 @@ func (m *Machine) applyConfigure(q *queueState, op *Op, fx *Effects) error {
 	if next.Expires != before.Expires || next.MessageTTL != before.MessageTTL {
 		m.entries.freezeExpiries(q)
 	}
-	switch {
-	case next.LimitsBytes && !before.LimitsBytes:
-		q.messages.each(0, func(id uint64, r record) bool {
-			q.addBodySize(id, r.size)
-			return true
-		})
-	case !next.LimitsBytes:
-		q.removeBodySizes(0, math.MaxUint64)
-		q.bodySizes = nil
-	}
+	q.followByteLimit(&next)
 	// Forget the deduplication keys that have no meaning under the new settings.
 	q.forgetObsoleteKeys(next.Deduplication)
 	q.raised.follow(&before, &next)
@@ -92,7 +84,7 @@ func (es *liveEntries) freezeExpiries(q *queueState) {
 	})
 }
 
-// settingsChanged updates the dispatcher after a queue's settings have changed.
+// settingsChanged updates the dispatcher after a queue's settings, or the sizes that its byte limit counts, have changed.
 func (d *Dispatcher) settingsChanged(q entry.QueueID) {
 	dq := d.open(q)
 	if dq == nil {

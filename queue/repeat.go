@@ -20,6 +20,10 @@ func (m *Machine) repeatResults(fx *Effects) {
 			m.checkEpoch(ordinal, op, fx)
 		case Append, AppendClaimed:
 			r.answerAppend(m.queues.find(op.Queue), fx)
+		case StoreOffset, StoreInTurn:
+			if refused {
+				fx.report(ordinal, op, Full)
+			}
 		case RestoreStream:
 			r.failIfInDoubt(Full, fx)
 		case SettleIfStored:

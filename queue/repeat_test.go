@@ -86,7 +86,7 @@ func TestAReplacedProducerStaysRefusedAfterTheStreamHasForgottenTheClaim(t *test
 	replaced := AppendClaimedToStream(nil, 1, "p", 7, []chunks.Published{{ID: 1, Entry: chunks.Entry{0, 0, 0, 0}}})
 	expectRefusedTwice(t, s.m, replaced)
 	var claims []byte
-	for i := range maxStreamNames {
+	for i := range MaxStreamNames {
 		claims = AppendClaimProducer(claims, 1, "other"+strconv.Itoa(i), 1)
 	}
 	s.apply(1, claims)

@@ -56,19 +56,24 @@ type Settings struct {
 	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum.
 	Stream StreamSettings
 
-	// The remaining fields need format level 6.
+	// The next two fields need format level 6.
 
 	// AutoDelete makes the group's leader delete the queue once it has lost its last consumer. It is always false for
 	// an in-memory queue: only the topology knows whether such a queue is auto-delete. HadConsumer records that a queue
 	// with AutoDelete has had a consumer, so that a new leader knows it too: see auto_delete.go.
 	AutoDelete, HadConsumer bool
+
+	// Revised needs format level 8, and selects that level's rules. A byte limit then counts only bodies, also those of
+	// earlier messages: see body_sizes.go. A stream forgets no stored offset, and knows the jumps in a backup.
+	Revised bool
 }
 
 // maxSettings is the maximum size of a queue's encoded settings, in bytes.
 const maxSettings = 16 << 10
 
 // These constants are the tags of the fields. Never reuse a tag. A field is its tag, the size of its value, and the
-// value. The value is a varint for the tags from tagTTL through tagSingle, for tagQuorumPriority and for tagAutoDelete.
+// value. The value is a varint for the tags from tagTTL through tagSingle, for tagQuorumPriority, and from
+// tagAutoDelete on.
 const (
 	tagVhost         = 1
 	tagName          = 2
@@ -93,6 +98,8 @@ const (
 	tagStream = 16
 
 	tagAutoDelete = 17 // the value is 1 if the queue has had a consumer, and otherwise 0
+
+	tagRevised = 18 // the value is always 1
 )
 
 func (s *Settings) append(dst []byte) []byte {
@@ -126,6 +133,7 @@ func (s *Settings) append(dst []byte) []byte {
 	dst = s.Stream.append(dst)
 	number(tagAutoDelete, s.AutoDelete && !s.HadConsumer, 0)
 	number(tagAutoDelete, s.AutoDelete && s.HadConsumer, 1)
+	number(tagRevised, s.Revised, 1)
 	return append(dst, s.Extra...)
 }
 
@@ -187,6 +195,8 @@ func parseSettings(b []byte) (s Settings, err error) {
 			s.Stream = readStreamSettings(&r)
 		case tagAutoDelete:
 			s.AutoDelete, s.HadConsumer = true, number(1) == 1
+		case tagRevised:
+			s.Revised = number(1) == 1
 		default:
 			r.Bytes()
 			s.Extra = append(s.Extra, b[start:r.Offset()]...)

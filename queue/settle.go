@@ -152,7 +152,7 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 			d.remover.noteExpiring(dq)
 		}
 	}
-	for _, q := range fx.Configured {
+	for _, q := range slices.Concat(fx.Configured, fx.measured) {
 		d.settingsChanged(q)
 	}
 	d.timers.dueApplied(fx, d.now)

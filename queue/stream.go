@@ -41,8 +41,8 @@ const (
 	filteredEntries = 100
 	// MaxSegmentBytes is the largest StreamSettings.SegmentBytes.
 	MaxSegmentBytes = 3_000_000_000
-	// maxStreamNames bounds a stream's stored offsets, and likewise its producers, turns and claims.
-	maxStreamNames = 10_000
+	// MaxStreamNames bounds a stream's stored offsets, and likewise its producers, turns and claims.
+	MaxStreamNames = 10_000
 )
 
 // StreamSettings makes a queue a stream, unless it is the zero value.
@@ -68,6 +68,7 @@ type streamState struct {
 	chunks.Stream
 	bytes     uint64         // of all segments
 	lastChunk uint64         // the first offset of the newest chunk
+	jumps     chunks.Jumps   // includes those that retention has removed
 	offsets   namedNumbers   // the offset that readers have stored under each name
 	producers namedNumbers   // the highest message id of each named producer of the stream protocol
 	turns     namedNumbers   // for each name of single active consumers, the log index at which its latest turn began
@@ -75,7 +76,7 @@ type streamState struct {
 	open      chunks.Builder // Invariant: it is empty between two log entries.
 }
 
-// namedNumbers remembers a number for each of at most maxStreamNames names.
+// namedNumbers remembers a number for each of at most MaxStreamNames names.
 type namedNumbers map[string]namedNumber
 
 type namedNumber struct {
@@ -87,11 +88,11 @@ type namedNumber struct {
 // returns them. That costs O(names × log names), but happens rarely. If it forgot only the oldest name, each new name
 // would cost a search of all names, and a client with many names could stall the group.
 func (n namedNumbers) set(name []byte, number namedNumber) (forgotten []string) {
-	if _, known := n[string(name)]; !known && len(n) >= maxStreamNames {
+	if _, known := n[string(name)]; !known && len(n) >= MaxStreamNames {
 		byAge := slices.SortedFunc(maps.Keys(n), func(a, b string) int {
 			return cmp.Or(cmp.Compare(n[a].used, n[b].used), cmp.Compare(a, b))
 		})
-		forgotten = byAge[:maxStreamNames/10]
+		forgotten = byAge[:MaxStreamNames/10]
 		for _, old := range forgotten {
 			delete(n, old)
 		}
@@ -112,7 +113,7 @@ func (q *queueState) retained() uint64 {
 	if q.stream == nil {
 		return 0
 	}
-	return q.stream.Next - q.stream.First()
+	return q.stream.jumps.Messages(q.stream.First(), q.stream.Next)
 }
 
 // streamWriter owns the open chunks and the retention of a group's streams, and applies their ops.
@@ -185,7 +186,7 @@ func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 	case op.Kind == BeginTurn:
 		q.stream.turns.set(op.name, namedNumber{sw.current.index, sw.current.index})
 	case op.Kind == StoreInTurn:
-		sw.storeInTurn(q, op, fx)
+		sw.storeInTurn(ordinal, q, op, fx)
 	case op.Kind == DeleteOffset:
 		delete(q.stream.offsets, string(op.name))
 	case op.Kind == CutStream:
@@ -193,7 +194,7 @@ func (sw *streamWriter) apply(ordinal int, q *queueState, op *Op, fx *Effects) {
 	case op.Kind == RestoreStream: // It adds a part of a backup.
 		sw.applyPart(ordinal, q, op, fx)
 	default: // StoreOffset
-		sw.storeOffset(q, op, fx)
+		sw.storeOffset(ordinal, q, op, fx)
 	}
 }
 
@@ -257,7 +258,7 @@ func (s *streamState) newest() int64 {
 // group's clock).
 func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
-	// "to" is the segment that gets the chunk. s.Put below adds it to the list, or updates the last segment.
+	// "to" is the segment that gets the chunk. addChunk adds it to the list, or updates the last segment.
 	to := chunks.Segment{First: s.Next, Oldest: c.Time(), Skew: sw.skewOf(s)}
 	if n := len(s.Segments); n > 0 {
 		last := s.Segments[n-1]
@@ -265,14 +266,20 @@ func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 			to = last
 		}
 	}
+	s.lastChunk = c.First()
+	q.addChunk(c, to, fx)
+	sw.trim(q, fx)
+}
+
+// addChunk adds a chunk to a segment, which is the stream's last one or a new one.
+func (q *queueState) addChunk(c chunks.Chunk, to chunks.Segment, fx *Effects) {
+	s := q.stream
 	to.Next, to.Newest = c.Next(), c.Time()
 	to.Chunks++
 	to.Bytes += uint64(len(c))
 	s.Put(to)
 	s.bytes += uint64(len(c))
-	s.lastChunk = c.First()
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Chunk: c, Segment: to})
-	sw.trim(q, fx)
 }
 
 // expiry takes a message's time in milliseconds, and returns when the message reaches MaxAge, in nanoseconds.
@@ -300,7 +307,7 @@ func (sw *streamWriter) trim(q *queueState, fx *Effects) {
 			return
 		}
 		s.bytes -= oldest.Bytes
-		fx.noteRemoved(q.id, why, oldest.Next-s.First())
+		fx.noteRemoved(q.id, why, s.jumps.Messages(s.First(), oldest.Next))
 		// A change with a segment and no chunk deletes that segment's files.
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: oldest})
 		s.Segments = s.Segments[1:]
@@ -358,7 +365,14 @@ type StreamInfo struct {
 	// Turn is the log index at which the latest turn of the single active consumers with the name began, or 0 if there
 	// was no turn. The op StoreInTurn calls this number the turn's epoch.
 	Turn uint64
+	// LacksRoom says that the name has no stored offset, and that the stream would refuse one.
+	LacksRoom bool
+	// Jumps holds the offsets that no message has, or ever had.
+	Jumps chunks.Jumps
 }
+
+// Messages returns the number of retained messages.
+func (i StreamInfo) Messages() uint64 { return i.Jumps.Messages(i.First, i.Next) }
 
 // Stream describes a stream. It returns false if the queue does not exist or is no stream.
 func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
@@ -375,6 +389,6 @@ func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
 	offset, hasOffset := s.offsets[name]
 	producer, hasSequence := s.producers[name]
 	info.Offset, info.HasOffset, info.Sequence, info.HasSequence = offset.value, hasOffset, producer.value, hasSequence
-	info.Turn = s.turns[name].value
+	info.Turn, info.LacksRoom, info.Jumps = s.turns[name].value, q.lacksRoomFor([]byte(name)), s.jumps
 	return info, true
 }

@@ -26,6 +26,11 @@ func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effect
 	// Finish the chunk of the entry's earlier publishes, so that the stream's next offset includes them.
 	sw.seal(q, fx)
 	s, p := q.stream, op.part
+	// A recovery may have emptied the stream, and the backup then brings back its former offsets.
+	if op.Number == 0 && s.hasOnlyJumped() {
+		s.Stream, s.jumps = chunks.Stream{}, ""
+		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id})
+	}
 	if s.Next != op.Number || p.First < s.Next || p.Next > maxMessage || (len(p.Chunks) > 0 && chunks.Chunk(p.Chunks).Time() < s.newest()) {
 		sw.sessions.refuse(ordinal, op, Full, fx)
 		return
@@ -40,7 +45,11 @@ func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effect
 	}
 	for c, rest := chunks.Chunk(nil), p.Chunks; len(rest) > 0; {
 		c, rest = chunks.Split(rest)
-		sw.place(q, slices.Clone(c), fx) // Copy the chunk, because the caller of Apply keeps it.
+		if c.IsJump() && q.settings.Revised {
+			q.jump(fx)
+		} else {
+			sw.place(q, slices.Clone(c), fx) // Copy the chunk, because the caller of Apply keeps it.
+		}
 	}
 	for _, n := range p.Names {
 		names := s.offsets
@@ -76,7 +85,7 @@ type backloggedStreams struct {
 
 func (b *backloggedStreams) add(id entry.QueueID, s *streamState) {
 	last := chunks.Part{Queue: id, First: s.Next, Next: s.Next, Names: s.names()}
-	b.messages += s.Next - s.First()
+	b.messages += s.jumps.Messages(s.First(), s.Next)
 	for _, g := range s.Segments {
 		b.bytes += g.Bytes
 	}

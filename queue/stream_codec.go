@@ -135,7 +135,7 @@ func readStreamSettings(r *varint.Reader) StreamSettings {
 func (s *streamState) snapshot() *streamState {
 	return &streamState{
 		Stream: chunks.Stream{Segments: slices.Clone(s.Segments), Next: s.Next, Cut: s.Cut}, lastChunk: s.lastChunk,
-		offsets: maps.Clone(s.offsets), producers: maps.Clone(s.producers),
+		jumps: s.jumps, offsets: maps.Clone(s.offsets), producers: maps.Clone(s.producers),
 	}
 }
 
@@ -165,7 +165,7 @@ func (names namedNumbers) append(out *blockWriter, b []byte) []byte {
 }
 
 func (names namedNumbers) restore(in *blockReader) {
-	for n := in.atMost(maxStreamNames); n > 0 && !in.failed(); n-- {
+	for n := in.atMost(MaxStreamNames); n > 0 && !in.failed(); n-- {
 		name := string(in.take(in.atMost(MaxStreamName)))
 		names[name] = namedNumber{in.uvarint(), in.uvarint()}
 	}

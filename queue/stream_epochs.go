@@ -62,7 +62,7 @@ func AppendStoreInTurn(dst []byte, q entry.QueueID, name string, offset uint64, 
 	return varint.AppendFlags(binary.AppendUvarint(dst, turn.Epoch), turn.Own, turn.OnlyRises)
 }
 
-// StaleOffset describes an offset that a stream has ignored, because it comes from an earlier turn.
+// StaleOffset describes an offset that a stream has not stored.
 type StaleOffset struct {
 	Queue  entry.QueueID
 	Name   string
@@ -70,7 +70,7 @@ type StaleOffset struct {
 }
 
 // storeInTurn applies the op StoreInTurn by the rules at KnownTurn.Own. op.Number is the offset.
-func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
+func (sw *streamWriter) storeInTurn(ordinal int, q *queueState, op *Op, fx *Effects) {
 	s := q.stream
 	stale := op.turn.Epoch < s.turns[string(op.name)].value
 	if stale && (op.turn.Own || op.Number < s.offsets[string(op.name)].value) {
@@ -81,7 +81,7 @@ func (sw *streamWriter) storeInTurn(q *queueState, op *Op, fx *Effects) {
 	if stored, has := s.offsets[string(op.name)]; has && op.turn.OnlyRises && op.Number+1 < stored.value+1 {
 		return
 	}
-	sw.storeOffset(q, op, fx)
+	sw.storeOffset(ordinal, q, op, fx)
 }
 
 // appendRefusal returns why a stream takes nothing from an op Append or AppendClaimed, or OK. The queue may be nil.

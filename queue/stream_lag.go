@@ -25,13 +25,14 @@ func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) [
 	bytesAfter := s.bytesAfterEachSegment()
 	used := make([]float64, len(offsets))
 	for n, offset := range offsets {
+		offset = s.jumps.Skip(offset)
 		switch {
 		case offset < s.First():
 			used[n] = 1
 		case offset < s.Next:
 			i := s.segmentWith(offset)
 			segment, newest := s.Segments[i], s.Segments[len(s.Segments)-1]
-			bySize := limits.sizeUsed(offset, segment, bytesAfter[i], newest.Bytes)
+			bySize := limits.sizeUsed(s.unreadShare(offset, segment), segment, bytesAfter[i], newest.Bytes)
 			byAge := limits.ageUsed(limits.expiryOf(segment), now)
 			used[n] = max(bySize, byAge)
 		}
@@ -53,12 +54,17 @@ func (s *streamState) segmentWith(offset uint64) int {
 	return sort.Search(len(s.Segments), func(i int) bool { return s.Segments[i].Next > offset })
 }
 
-// sizeUsed returns how near MaxBytes is to removing the message at an offset of the segment g. That is the share of the
+// unreadShare returns the share of a segment's messages from an offset on.
+func (s *streamState) unreadShare(offset uint64, g chunks.Segment) float64 {
+	return float64(s.jumps.Messages(offset, g.Next)) / float64(s.jumps.Messages(g.First, g.Next))
+}
+
+// sizeUsed returns how near MaxBytes is to removing the first unread message of the segment g. That is the share of the
 // unread bytes among those that will be unread when the message is removed. "after" is the size of all segments after
 // g, and "last" is the size of the stream's newest segment.
-func (s StreamSettings) sizeUsed(offset uint64, g chunks.Segment, after, last uint64) float64 {
+func (s StreamSettings) sizeUsed(unreadShare float64, g chunks.Segment, after, last uint64) float64 {
 	// This estimate assumes that all messages of a segment have the same size.
-	unreadInSegment := float64(g.Bytes) * float64(g.Next-offset) / float64(g.Next-g.First)
+	unreadInSegment := float64(g.Bytes) * unreadShare
 	unread := float64(after) + unreadInSegment
 	full := g.Bytes + after - last
 	return unread / (unread + s.room(full, last))

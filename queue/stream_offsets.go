@@ -30,14 +30,29 @@ func (s *streamState) names() (all []chunks.Named) {
 }
 
 // ForgottenOffsets names the offsets that a stream has dropped, least recently stored first. A stream stores offsets
-// under at most maxStreamNames names, and drops the oldest ones when a new name would exceed that limit.
+// under at most MaxStreamNames names. Without Settings.Revised, it drops the oldest ones to make room for a new name.
 type ForgottenOffsets struct {
 	Queue entry.QueueID
 	Names []string
 }
 
-// storeOffset stores the offset op.Number under the op's name. That may push older names out: see ForgottenOffsets.
-func (sw *streamWriter) storeOffset(q *queueState, op *Op, fx *Effects) {
+// lacksRoomFor reports whether a stream refuses an offset under this name. To forget another name instead would make
+// that name's reader skip messages.
+func (q *queueState) lacksRoomFor(name []byte) bool {
+	if !q.settings.Revised || len(q.stream.offsets) < MaxStreamNames {
+		return false
+	}
+	_, known := q.stream.offsets[string(name)]
+	return !known
+}
+
+// storeOffset stores the offset op.Number under the op's name. The result is Full if the stream lacks room.
+func (sw *streamWriter) storeOffset(ordinal int, q *queueState, op *Op, fx *Effects) {
+	if q.lacksRoomFor(op.name) {
+		sw.sessions.refuse(ordinal, op, Full, fx)
+		fx.RefusedOffsets = append(fx.RefusedOffsets, StaleOffset{q.id, string(op.name), op.Number})
+		return
+	}
 	if names := q.stream.offsets.set(op.name, namedNumber{op.Number, sw.current.index}); names != nil {
 		fx.ForgottenOffsets = append(fx.ForgottenOffsets, ForgottenOffsets{q.id, names})
 	}
@@ -61,7 +76,8 @@ func (q *queueState) cutStream(offset uint64, fx *Effects) {
 	if offset <= s.First() || offset > s.Next {
 		return
 	}
-	fx.noteRemoved(q.id, figures.Purged, offset-s.First())
+	offset = s.jumps.Skip(offset) // A part of a jump would read as lost messages.
+	fx.noteRemoved(q.id, figures.Purged, s.jumps.Messages(s.First(), offset))
 	s.Cut = offset
 	fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Cut: offset})
 	for len(s.Segments) > 0 && s.Segments[0].Next <= offset {

@@ -145,12 +145,12 @@ func TestAResubmissionAddsNothingToAStream(t *testing.T) {
 
 func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 	s := sideWith(streaming(1, 0, 0))
-	for i := range uint64(maxStreamNames) {
+	for i := range uint64(MaxStreamNames) {
 		s.apply(1, AppendStoreOffset(nil, 1, fmt.Sprint(i), i))
 	}
 	s.apply(1, AppendStoreOffset(nil, 1, "0", 0))
-	if n := len(s.m.queues.find(1).stream.offsets); n != maxStreamNames {
-		t.Fatalf("got %d offsets, want all %d", n, maxStreamNames)
+	if n := len(s.m.queues.find(1).stream.offsets); n != MaxStreamNames {
+		t.Fatalf("got %d offsets, want all %d", n, MaxStreamNames)
 	}
 	s.m = restored(t, s.m)
 	fx := s.apply(1, AppendStoreOffset(nil, 1, "new", 7))
@@ -163,14 +163,14 @@ func TestAStreamForgetsItsOldestOffsetsInBulk(t *testing.T) {
 		}
 	}
 	var flood []byte // The names of one entry are equally old, but all replicas must forget the same ones.
-	for i := range uint64(maxStreamNames + 1) {
+	for i := range uint64(MaxStreamNames + 1) {
 		flood = AppendStoreOffset(flood, 1, fmt.Sprint("f", i), i)
 	}
 	twin := newSide()
 	twin.m = restored(t, s.m)
 	s.apply(1, flood)
 	twin.apply(1, flood)
-	if got := s.m.queues.find(1).stream.offsets; len(got) > maxStreamNames || !reflect.DeepEqual(got, twin.m.queues.find(1).stream.offsets) {
+	if got := s.m.queues.find(1).stream.offsets; len(got) > MaxStreamNames || !reflect.DeepEqual(got, twin.m.queues.find(1).stream.offsets) {
 		t.Errorf("two copies have different offsets, or too many: %d", len(got))
 	}
 }

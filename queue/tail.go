@@ -116,7 +116,7 @@ func tailRuleOf(kind Kind) tailRule {
 		Carried, Abandon, Vacate:
 		return tailKeeps
 	case Requeue, Return, Annotate, Reserve, AddRecipient, RemoveRecipient, MarkRedelivered, ReportUnacked,
-		StoreOffset, StoreInTurn, DeleteOffset, CutStream, Trim:
+		StoreOffset, StoreInTurn, DeleteOffset, CutStream, Trim, BodySizes:
 		return tailIgnores
 	}
 	return noRule

@@ -109,7 +109,7 @@ func (v revival) reviveReady(formerID uint64, r record) {
 	q.bytes += uint64(r.size)
 	q.dropped = q.dropped || r.deliveries() == droppedCount
 	v.retain(r)
-	if q.settings.LimitsBytes {
+	if q.settings.LimitsBytes && (!q.settings.Revised || v.hasSizeOf(formerID)) {
 		q.addBodySize(id, v.from.bodySizeOf(formerID))
 	}
 	if q.settings.GroupHeader != "" {
@@ -123,6 +123,11 @@ func (v revival) reviveReady(formerID uint64, r record) {
 	}
 }
 
+// hasSizeOf reports whether the earlier state knows the exact size of a ready message's body.
+func (v revival) hasSizeOf(id uint64) bool {
+	return v.from.settings.LimitsBytes && v.from.settings.Revised && !v.from.isUnmeasured(id)
+}
+
 func (v revival) reviveDelayed(formerID uint64, r delayedRecord) {
 	if v.to.delayed == nil {
 		v.to.delayed = v.later.delays.newDelayed(v.to)
@@ -130,6 +135,8 @@ func (v revival) reviveDelayed(formerID uint64, r delayedRecord) {
 	details, _ := v.from.delayed.details.get(formerID)
 	if !v.to.settings.LimitsBytes {
 		details.bodySize = 0
+	} else if v.to.settings.Revised && details.bodySize == 0 {
+		details.bodySize = unmeasuredDelayed
 	}
 	rank := v.to.rankOf(baseOf(r.rank()))
 	v.to.delayed.add(v.to.delayed.last+1, newDelayedRecord(r.record, r.due(), rank), details)

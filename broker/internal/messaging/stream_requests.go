@@ -128,6 +128,9 @@ func hasValue(entries []chunks.Published) bool {
 	return slices.ContainsFunc(entries, func(p chunks.Published) bool { return len(p.Value) > 0 })
 }
 
+// MaxStreamNames is the most names under which a stream stores offsets.
+const MaxStreamNames = queue.MaxStreamNames
+
 // StoreOffset stores an offset under a name, in a stream that FindStream has returned. There is no answer. The
 // argument "turn" is the latest turn that the sender knows, so that the stream can ignore the offset of a replaced
 // consumer. REQUIRES: the name has at most queue.MaxStreamName bytes.

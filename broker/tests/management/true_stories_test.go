@@ -161,7 +161,7 @@ func TestAnOffsetCanBeSetByTime(t *testing.T) {
 			t.Errorf("%v after the first message: got %+v, want the offset %d", at.Sub(between), got, want)
 		}
 	}
-	if !apitypes.NewStoredOffset("r", 99_999, 0, 1000).BeyondEnd {
+	if !(&apitypes.StoredOffsets{Next: 1000}).Describe("r", 99_999).BeyondEnd {
 		t.Error("an offset beyond the end looks like one without a lag")
 	}
 }

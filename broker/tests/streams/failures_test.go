@@ -165,5 +165,7 @@ func TestASurvivorKeepsTheMessagesThatOnlyItsLogHas(t *testing.T) {
 	c.Configs["b1"] = config
 	c.Start("b1")
 	publish(bt.NewClient(t, c.Brokers["b1"]), 200, 209)
-	readFrom(t, c.Brokers["b1"], "first").expect(0, 209)
+	r := readFrom(t, c.Brokers["b1"], "first")
+	r.expect(0, 199)
+	r.expectBodies(200, 209)
 }

@@ -104,18 +104,16 @@ func setOffset(c *cli.Context) error {
 	if err := callStream(c, http.MethodPut, "/offsets?name="+url.QueryEscape(args[1]), request, nil); err != nil {
 		return err
 	}
-	if notTime == nil {
-		if err := callStream(c, http.MethodGet, "/offsets", nil, &all); err != nil {
-			return err
-		}
-		for _, o := range all.Offsets {
-			if o.Name == args[1] {
-				offset = o.Offset
-			}
+	if err := callStream(c, http.MethodGet, "/offsets", nil, &all); err != nil {
+		return err
+	}
+	stored := apitypes.StoredOffset{Name: args[1], Offset: offset}
+	for _, o := range all.Offsets {
+		if o.Name == stored.Name {
+			stored = o
 		}
 	}
-	stored := apitypes.NewStoredOffset(args[1], uint64(offset), all.First, all.Next)
-	return ui.Report(c, stored, "reader %q continues at offset %d, with %s to read", stored.Name, offset+1, ui.Plural(stored.Lag, "message"))
+	return ui.Report(c, stored, "reader %q continues at offset %d, with %s to read", stored.Name, stored.Offset+1, ui.Plural(stored.Lag, "message"))
 }
 
 func deleteOffset(c *cli.Context) error {

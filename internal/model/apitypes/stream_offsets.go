@@ -1,6 +1,10 @@
 package apitypes
 
-import "time"
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
+)
 
 // StoredOffsets lists the offsets that a stream stores for named readers, and the sequence numbers that it stores
 // for named producers. Both lists are sorted by name.
@@ -10,6 +14,8 @@ type StoredOffsets struct {
 	Next      uint64           `json:"next_offset"`
 	Offsets   []StoredOffset   `json:"offsets"`
 	Producers []StoredSequence `json:"producers"`
+	// Jumps holds the offsets that no message has. Only the broker knows it.
+	Jumps chunks.Jumps `json:"-"`
 }
 
 // StoredOffset is the place of a named reader, which need not be connected.
@@ -22,14 +28,16 @@ type StoredOffset struct {
 	BeyondEnd bool `json:"beyond_end,omitempty"`
 }
 
-// NewStoredOffset describes a reader's stored offset. The parameter "first" is the offset of the stream's oldest
-// message, and "next" is the offset that the stream's next message will get.
-func NewStoredOffset(name string, offset, first, next uint64) StoredOffset {
+// Describe describes a reader's stored offset in this stream.
+func (s *StoredOffsets) Describe(name string, offset uint64) StoredOffset {
 	// The reader wants the message after its offset. The offset -1 arrives as the highest uint64, so that offset+1
 	// is 0.
-	wanted := min(offset+1, next)
-	available := max(wanted, first) // the first message that the reader can still get
-	return StoredOffset{Name: name, Offset: int64(offset), Lag: next - available, Missed: available - wanted, BeyondEnd: offset+1 > next}
+	wanted := min(offset+1, s.Next)
+	available := max(wanted, s.First) // the first message that the reader can still get
+	return StoredOffset{
+		Name: name, Offset: int64(offset), BeyondEnd: offset+1 > s.Next,
+		Lag: s.Jumps.Messages(available, s.Next), Missed: s.Jumps.Messages(wanted, available),
+	}
 }
 
 // StoredSequence is the highest publishing id that a named producer has sent over the stream protocol.

@@ -96,7 +96,7 @@ func (r *Reader) countStreams(s *Summary, byID map[entry.QueueID]*Queue, progres
 	var previousEnd uint64 // the offset at which the previous part ended
 	p, err := r.NextStreamPart()
 	for ; p != nil; p, err = r.NextStreamPart() { // p is nil after the last part, and after an error.
-		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		n, size := p.Messages(), uint64(len(p.Chunks))
 		if q := byID[p.Queue]; q != nil {
 			// A stream's part normally begins where its previous part ended. If not, retention removed messages
 			// during the backup. A restore then drops the stream's earlier parts, so they don't count. At a stream's

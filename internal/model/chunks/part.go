@@ -16,7 +16,7 @@ var errPart = errors.New("a malformed part of a stream")
 // A part begins where the previous one ends, unless retention has overtaken the backup. The stream then no
 // longer had the earlier parts either, so a restore drops them, and no reader sees a gap.
 //
-// A lost chunk has a part of its own.
+// A lost chunk has a part of its own, and so has a jump.
 type Part struct {
 	Queue       entry.QueueID
 	First, Next uint64 // the offsets of the first message, and after the last one; equal if there are no chunks
@@ -53,7 +53,15 @@ func ParsePart(b []byte) (*Part, error) {
 }
 
 // IsGap reports whether the part stands for messages that the backup could not save.
-func (p *Part) IsGap() bool { return len(p.Chunks) > 0 && Chunk(p.Chunks).IsLost() }
+func (p *Part) IsGap() bool { return p.Messages() > 0 && Chunk(p.Chunks).IsLost() }
+
+// Messages returns the number of the part's messages, including the lost ones.
+func (p *Part) Messages() uint64 {
+	if len(p.Chunks) == 0 || Chunk(p.Chunks).IsJump() {
+		return 0
+	}
+	return p.Next - p.First
+}
 
 // fitsPart reports whether a part whose chunks have this many bytes may hold the chunk.
 func (c Chunk) fitsPart(size int) bool {

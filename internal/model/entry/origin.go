@@ -5,7 +5,8 @@ import "encoding/binary"
 // originMark is like bccMark, for a Content that has an Origin.
 const originMark = "\x00\x05"
 
-const originSize = len(originMark) + 4 + 8
+// OriginSize is the number of bytes that an origin adds to a content.
+const OriginSize = len(originMark) + 4 + 8
 
 // Origin is the part of a message's Identity that depends on the message's log entry. A relocation stores
 // it with each message that may have been delivered, so that the message keeps its Identity.
@@ -20,16 +21,16 @@ func WithOrigin(field []byte, o Origin) []byte {
 	if o == (Origin{}) {
 		return field
 	}
-	b := append(make([]byte, 0, originSize+len(field)), originMark...)
+	b := append(make([]byte, 0, OriginSize+len(field)), originMark...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(o.Group))
 	return append(binary.LittleEndian.AppendUint64(b, uint64(o.Session)), field...)
 }
 
 // cutOrigin is the reverse of WithOrigin.
 func cutOrigin(field []byte) ([]byte, Origin) {
-	if len(field) < originSize || string(field[:len(originMark)]) != originMark {
+	if len(field) < OriginSize || string(field[:len(originMark)]) != originMark {
 		return field, Origin{}
 	}
 	b := field[len(originMark):]
-	return field[originSize:], Origin{GroupID(binary.LittleEndian.Uint32(b)), SessionID(binary.LittleEndian.Uint64(b[4:]))}
+	return field[OriginSize:], Origin{GroupID(binary.LittleEndian.Uint32(b)), SessionID(binary.LittleEndian.Uint64(b[4:]))}
 }

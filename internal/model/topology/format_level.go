@@ -114,6 +114,7 @@ import (
 //	    the reason queue.SetAside
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
+//	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -153,6 +154,9 @@ const LimitRuleLevel = 8
 
 // EncryptionLevel is the format level from which every member encrypts with the cluster secret.
 const EncryptionLevel = 8
+
+// RevisedLevel is the format level from which a queue may have queue.Settings.Revised, and a stream may have jumps.
+const RevisedLevel = 8
 
 // SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
 const SetAsideLevel = 8

@@ -92,6 +92,12 @@ func ChannelLimitReached(user string, limit int) *amqp.Error {
 		OfKind(amqp.KindLimitReached)
 }
 
+// NoRoomForOffset returns error 406 for a new name in a stream that has the given limit of stored offsets.
+func NoRoomForOffset(stream, name string, limit int) *amqp.Error {
+	const text = "stream '%s' has %d stored offsets, which is the limit, and can't store one for '%s': delete unused ones with mirrormq stream delete-offset"
+	return amqp.PreconditionFailed(text, stream, limit, name)
+}
+
 // QueueNotEmpty returns error 406 for a delete with the if-empty flag, if the queue has messages.
 func QueueNotEmpty(vhost, name string) *amqp.Error {
 	return amqp.PreconditionFailed("%s not empty", describe(QueueKind, vhost, name)).OfKind(amqp.KindNotEmpty)

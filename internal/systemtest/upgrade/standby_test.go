@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -368,5 +369,8 @@ func followAndPromote(t *testing.T, dir string, m *manifest) {
 
 	promote(t, standby.config.HTTP)
 	r.connect(standby.serving())
+	for _, s := range m.Streams {
+		s.jumped = chunks.JumpSize
+	}
 	r.comparePromoted()
 }

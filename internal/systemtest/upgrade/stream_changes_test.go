@@ -57,8 +57,8 @@ func (r *reader) compareOffsets(api string, s *stream) {
 	for _, o := range stored.Offsets {
 		got[o.Name] = uint64(o.Offset)
 	}
-	if first := s.Chunks[0].First; stored.First != first || stored.Next != s.Next || !maps.Equal(got, s.Offsets) {
-		r.t.Errorf(systemtest.BrokenPromise+"stream %s has %+v, want the messages from %d up to %d, and the offsets %v", s.Name, stored, first, s.Next, s.Offsets)
+	if first := s.Chunks[0].First; stored.First != first || stored.Next != s.Next+s.jumped || !maps.Equal(got, s.Offsets) {
+		r.t.Errorf(systemtest.BrokenPromise+"stream %s has %+v, want the messages from %d up to %d, and the offsets %v", s.Name, stored, first, s.Next+s.jumped, s.Offsets)
 	}
 }
 

@@ -28,6 +28,8 @@ type stream struct {
 	Ages bool `json:"ages,omitempty"`
 	// KeepsValues is set if the chunks keep their filter values, which a link then gets in a header.
 	KeepsValues bool `json:"keeps_values,omitempty"`
+
+	jumped uint64 // the offsets after Next that a promotion has left out
 }
 
 // chunk holds the messages of one frame. They have the same filter value, which is empty for none.

@@ -261,14 +261,14 @@ func placeOfReader(one *apitypes.StreamReader, v *viewer) readerPlace {
 }
 
 func describeCut(offset uint64, stored apitypes.StoredOffsets, readers []readerPlace) apitypes.StreamCut {
-	offset = max(offset, stored.First)
-	cut := apitypes.StreamCut{StreamID: stored.StreamID, First: offset, Messages: offset - stored.First, Readers: []apitypes.CutReader{}}
+	offset = stored.Jumps.Skip(max(offset, stored.First))
+	cut := apitypes.StreamCut{StreamID: stored.StreamID, First: offset, Messages: stored.Jumps.Messages(stored.First, offset), Readers: []apitypes.CutReader{}}
 	for _, o := range stored.Offsets {
-		readers = append(readers, readerPlace{CutReader: apitypes.CutReader{Name: o.Name}, next: stored.Next - o.Lag})
+		readers = append(readers, readerPlace{CutReader: apitypes.CutReader{Name: o.Name}, next: uint64(o.Offset + 1)})
 	}
 	for _, p := range readers {
-		if next := max(p.next, stored.First); next < offset {
-			p.Loses = offset - next
+		p.Loses = stored.Jumps.Messages(max(p.next, stored.First), offset)
+		if p.Loses > 0 {
 			cut.Readers = append(cut.Readers, p.CutReader)
 		}
 	}

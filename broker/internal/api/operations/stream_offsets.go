@@ -59,12 +59,12 @@ func (o *Offsets) StoredOffsets(ctx context.Context, user *login.Identity, strea
 	}
 	info, names, err := group.Requests.StreamNames(ctx, q.ID)
 	all := apitypes.StoredOffsets{First: info.First, Next: info.Next, Offsets: []apitypes.StoredOffset{}, Producers: []apitypes.StoredSequence{}}
-	all.StreamID = streamID(q)
+	all.StreamID, all.Jumps = streamID(q), info.Jumps
 	for _, n := range names {
 		if n.Producer {
 			all.Producers = append(all.Producers, apitypes.StoredSequence{Name: n.Name, Sequence: n.Value})
 		} else {
-			all.Offsets = append(all.Offsets, apitypes.NewStoredOffset(n.Name, n.Value, info.First, info.Next))
+			all.Offsets = append(all.Offsets, all.Describe(n.Name, n.Value))
 		}
 	}
 	return all, streamError(err)
@@ -97,8 +97,9 @@ func (o *Offsets) OffsetAt(ctx context.Context, user *login.Identity, stream api
 // streamChange is a stream that an operator is about to change.
 type streamChange struct {
 	queue.StreamInfo
-	id    entry.QueueID
-	group *gateway.Client
+	id     entry.QueueID
+	group  *gateway.Client
+	noRoom error // the refusal of a new name
 }
 
 // beginChange describes a stream, and what it knows about a name. For id, see apitypes.OffsetRequest.
@@ -113,15 +114,19 @@ func (o *Offsets) beginChange(ctx context.Context, user *login.Identity, stream 
 		return streamChange{}, apitypes.Invalid("the name has %d bytes, and the limit is %d", len(name), queue.MaxStreamName)
 	}
 	info, err := group.Stream(ctx, q.ID, name)
-	return streamChange{info, q.ID, group}, streamError(err)
+	noRoom := apitypes.Refused("%s", topology.NoRoomForOffset(q.Name, name, queue.MaxStreamNames).Text)
+	return streamChange{info, q.ID, group, noRoom}, streamError(err)
 }
 
 func (c *streamChange) submit(ctx context.Context, ops []byte) error {
 	outcome, err := c.group.SubmitAndWait(ctx, ops)
-	if err == nil && len(outcome.Ops) > 0 { // These ops have a result only if the stream is gone.
-		return apitypes.ErrNotFound
+	switch {
+	case err != nil || len(outcome.Ops) == 0:
+		return err
+	case outcome.Ops[0].Code == queue.Full:
+		return c.noRoom
 	}
-	return err
+	return apitypes.ErrNotFound
 }
 
 // ChangeOffset implements httpserver.Offsets.
@@ -136,6 +141,8 @@ func (o *Offsets) ChangeOffset(ctx context.Context, user *login.Identity, stream
 		return false, err
 	case offset == nil && !c.HasOffset:
 		return false, apitypes.NotFound("stream '%s' has no offset under the name '%s'", stream.Name, name)
+	case c.LacksRoom:
+		return false, c.noRoom
 	case offset != nil && (*offset < -1 || *offset > last):
 		return false, apitypes.Invalid("offset %d: want the last handled message, from -1 to %d", *offset, last)
 	}

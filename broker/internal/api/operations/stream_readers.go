@@ -15,9 +15,11 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A reader's position is known only to its own broker, and the stream's end and retention to the leader. So a
@@ -86,14 +88,22 @@ func (s *Source) measureGroup(ctx context.Context, id entry.GroupID, streams rea
 }
 
 func measureStream(ctx context.Context, leader *gateway.Client, q entry.QueueID, counts *gateway.QueueCounts, readers []*messaging.LiveReader) {
-	first, next := counts.FirstOffset, counts.FirstOffset+counts.Ready
+	first, next := counts.FirstOffset, counts.NextOffset()
+	stream := queue.StreamInfo{First: first, Next: next}
+	if next >= chunks.JumpSize { // Only then can the stream have a jump.
+		info, err := leader.Stream(ctx, q, "")
+		if err != nil {
+			return
+		}
+		stream.Jumps = info.Jumps
+	}
 	positions := make([]uint64, len(readers))
 	for i, r := range readers {
 		positions[i] = r.Position
 		if !r.HasRead {
 			positions[i] = max(r.Position, first)
 		}
-		setLag(&r.StreamReader, positions[i], first, next)
+		setLag(&r.StreamReader, positions[i], stream)
 	}
 	used := make([]float64, len(readers))
 	if slices.Min(positions) < next {
@@ -104,13 +114,13 @@ func measureStream(ctx context.Context, leader *gateway.Client, q entry.QueueID,
 	}
 }
 
-// setLag takes the offset that a reader wants next, and the offsets that bound its stream.
-func setLag(r *apitypes.StreamReader, position, first, next uint64) {
+// setLag takes the offset that a reader wants next.
+func setLag(r *apitypes.StreamReader, position uint64, stream queue.StreamInfo) {
 	if position > 0 {
 		r.Offset = new(position - 1)
 	}
-	r.Missed = first - min(position, first)
-	r.Lag = new(next - min(max(position, first), next))
+	r.Missed = stream.Jumps.Messages(position, stream.First)
+	r.Lag = new(stream.Jumps.Messages(max(position, stream.First), stream.Next))
 }
 
 // storedReaders returns an absent reader for each stored offset of the wanted streams that this broker leads.
@@ -121,7 +131,7 @@ func (s *Source) storedReaders(ctx context.Context, of apitypes.QueueName, wante
 			named, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() queuegroup.NamedReaders { return g.Counts.NamedReaders(q.ID) })
 			for i, name := range named.Names {
 				r := apitypes.StreamReader{Vhost: q.Vhost, Stream: q.Name, Name: name, State: apitypes.ReaderAbsent}
-				setLag(&r, named.Positions[i], named.Stream.First, named.Stream.Next)
+				setLag(&r, named.Positions[i], named.Stream)
 				r.StoredOffset, r.RetentionUsed = r.Offset, &named.RetentionUsed[i]
 				if named.Positions[i] > named.Stream.Next { // A lag of 0 would look healthy.
 					r.Lag, r.RetentionUsed = nil, nil
@@ -223,7 +233,7 @@ func (s *Source) StreamReplica(name apitypes.QueueName) (apitypes.StreamReplica,
 }
 
 func streamOf(c *gateway.QueueCounts) *apitypes.QueueStream {
-	next := c.FirstOffset + c.Ready
+	next := c.NextOffset()
 	return &apitypes.QueueStream{First: c.FirstOffset, Next: next, Committed: int64(next) - 1, Segments: c.Segments}
 }
 

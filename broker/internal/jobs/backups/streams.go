@@ -26,8 +26,8 @@ func (s *Store) findUsedStreams(ctx context.Context, p *plan) error {
 		if err != nil {
 			return err
 		}
-		if info.Next > 0 {
-			p.conflict("stream %q in vhost %q has had %s, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, base.Plural(info.Next, "message"))
+		if had := info.Jumps.Messages(0, info.Next); had > 0 {
+			p.conflict("stream %q in vhost %q has had %s, so the backup's offsets are taken (delete the stream first)", q.Name, q.Vhost, base.Plural(had, "message"))
 		}
 	}
 	return nil
@@ -69,7 +69,7 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 			e.done.Messages, e.done.Bytes, to.messages, to.bytes = e.done.Messages-to.messages, e.done.Bytes-to.bytes, 0, 0
 			e.done.Gaps = e.done.Gaps.Without(to.Vhost, to.Name)
 		}
-		n, size := p.Next-p.First, uint64(len(p.Chunks))
+		n, size := p.Messages(), uint64(len(p.Chunks))
 		if p.IsGap() {
 			e.done.Gaps = e.done.Gaps.With(backupfile.GapOf(to.Queue, p))
 			n, size = 0, 0
@@ -103,7 +103,7 @@ func (e *enqueuer) fillStreams(r *backupfile.Reader) error {
 		if info.Next != to.next {
 			return disturbed(to.Queue)
 		}
-		if err := e.checkRetention(id, info.Next-info.First); err != nil {
+		if err := e.checkRetention(id, info.Messages()); err != nil {
 			return err
 		}
 	}

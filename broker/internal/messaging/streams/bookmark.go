@@ -81,6 +81,9 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	if err != nil {
 		return err
 	}
+	if info.LacksRoom {
+		return topology.NoRoomForOffset(s.Queue.Name, b.name, queue.MaxStreamNames)
+	}
 	// With the flag Own, the stream ignores all of this reader's offsets once the name has a later epoch.
 	b.turn = queue.KnownTurn{Epoch: info.Turn, Own: true, OnlyRises: s.FormatLevel >= topology.RisingOffsetLevel}
 	marks.turn = new(int64(info.Turn))
@@ -102,7 +105,10 @@ func (b *Bookmark) Begin(ctx context.Context, s Source, marks *Marks, start *que
 	if info.HasOffset {
 		return nil
 	}
-	_, err = s.Leader.SubmitAndWait(ctx, queue.AppendStoreInTurn(raftgroup.TakeOps(), s.Queue.ID, b.name, offset-1, b.turn))
+	outcome, err := s.Leader.SubmitAndWait(ctx, queue.AppendStoreInTurn(raftgroup.TakeOps(), s.Queue.ID, b.name, offset-1, b.turn))
+	if len(outcome.Ops) > 0 && outcome.Ops[0].Code == queue.Full { // Another reader has taken the last place.
+		return topology.NoRoomForOffset(s.Queue.Name, b.name, queue.MaxStreamNames)
+	}
 	return err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -37,12 +38,13 @@ import (
 // for the consumer, owns it. After Begin, the pump's Scanner calls Reach at each chunk, asks IsDue before each message,
 // and calls Take for a mark that is due.
 type Marks struct {
-	fromFirst bool   // the consumer asked for the oldest message, so it has not missed older ones
-	end       uint64 // the stream's next offset when the consumer started
-	located   bool   // the pump's offset is known; after a start by timestamp, only the first chunk tells it
-	removed   uint64 // the missed messages since the last mark
-	due       bool   // a mark is due, whatever the offset is
-	ended     bool   // a mark has reported the end
+	fromFirst bool         // the consumer asked for the oldest message, so it has not missed older ones
+	end       uint64       // the stream's next offset when the consumer started
+	jumps     chunks.Jumps // no message is missed there
+	located   bool         // the pump's offset is known; after a start by timestamp, only the first chunk tells it
+	removed   uint64       // the missed messages since the last mark
+	due       bool         // a mark is due, whatever the offset is
+	ended     bool         // a mark has reported the end
 	// turn is nil unless the consumer stores its offset under a name (see Bookmark). It is then that name's epoch,
 	// which rises when an operator sets the offset, for example. The client sends it back when it reconnects.
 	turn *int64
@@ -65,7 +67,7 @@ func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStar
 		return nil
 	}
 	info, err := s.Leader.Stream(ctx, s.Queue.ID, "")
-	m.end = info.Next
+	m.end, m.jumps = info.Next, info.Jumps
 	if start.Kind == queueargs.StartOffset {
 		m.located, m.due = true, true
 		if !m.fromFirst {
@@ -84,7 +86,7 @@ func (m *Marks) Reach(offset, first uint64) {
 	case !m.located:
 		m.located, m.due = true, true
 	case first > offset:
-		m.removed += first - offset
+		m.removed += m.jumps.Messages(offset, first)
 		m.due = true
 	}
 }

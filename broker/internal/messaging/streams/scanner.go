@@ -191,7 +191,7 @@ func (s *Scanner) scanChunk(at *Cursor) {
 	c, at.chunks = chunks.Split(at.chunks)
 	s.Marks.Reach(s.Offset, c.First()) // A gap before the chunk makes a mark due.
 	switch {
-	case !s.Filter.MayMatch(c):
+	case c.IsJump() || !s.Filter.MayMatch(c):
 		s.Offset = c.Next()
 	case s.WholeChunks:
 		at.add(c.Delivered(), Item{Offset: c.First(), Records: c.Records()})

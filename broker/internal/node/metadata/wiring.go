@@ -13,6 +13,7 @@ import (
 // New returns a store with the given initial state. The caller must run the store's loop.
 func New(config Config, state *topology.State) *Store {
 	m := &Store{Config: config}
+	m.Defaults.FormatLevel = m.FormatLevel
 	runtime := base.Runtime{Context: config.Context, Spawn: config.Spawn, Logger: config.Logger}
 	m.replica.open(config, state)
 	m.Limits = &Limits{state: &m.replica.mu, maxTopology: m.MaxTopology, maxSessionQueues: m.MQTTLimits().Queues}

@@ -35,7 +35,7 @@ type part struct {
 
 func (p part) hasMessages() bool {
 	stream, _ := p.group.state.Stream(p.info.ID, "")
-	return p.info.Messages+p.info.Delayed > 0 || stream.Next > stream.First
+	return p.info.Messages+p.info.Delayed > 0 || stream.Messages() > 0
 }
 
 func (p part) hasGrown() bool { return p.group.tail.HasGrown(p.info.ID) }
@@ -90,7 +90,9 @@ func (h *homes) settle(q *topology.Queue, parts []part) error {
 	if len(parts) == 0 {
 		g := h.groups[min(int(q.Group), len(h.groups))-1] // The queue's group may be so new that the standby lacks it.
 		h.known.state.Settle(q, g.id)
-		return g.apply(batchOf(0, queue.AppendCreate(nil, q.ID, queueargs.Defaults{}.Settings(q))))
+		err := g.apply(batchOf(0, queue.AppendCreate(nil, q.ID, queueargs.Defaults{}.Settings(q))))
+		jumpStreams(h.known.state, g.state, q.ID) // An empty stream has no files to change.
+		return err
 	}
 	if h.mayResume(q, parts) {
 		return nil

@@ -25,7 +25,7 @@ type inheritedGroup struct {
 }
 
 // inheritGroup replays a group's log, and writes its streams' files.
-func (p *promotion) inheritGroup(id entry.GroupID) (*inheritedGroup, error) {
+func (p *promotion) inheritGroup(id entry.GroupID, known *topology.State) (*inheritedGroup, error) {
 	state, _, err := raftgroup.Restore(p.log, id, queue.NewMachine, queue.Restore)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,11 @@ func (p *promotion) inheritGroup(id entry.GroupID) (*inheritedGroup, error) {
 		streams.Apply(fx.Streams, index)
 		return err
 	})
-	if err := errors.Join(err, streams.Sync()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	streams.Apply(jumpStreams(known, state, state.Queues()...), state.Applied())
+	if err := streams.Sync(); err != nil {
 		return nil, err
 	}
 	// Only a catch-up takes a group beyond its cut.

@@ -69,7 +69,7 @@ func (p *promotion) stage() error {
 	}
 	var groups []*inheritedGroup
 	for id := 1; id < len(members.Groups); id++ {
-		g, err := p.inheritGroup(entry.GroupID(id))
+		g, err := p.inheritGroup(entry.GroupID(id), known.state)
 		if err != nil {
 			return fmt.Errorf("group %d: %w", id, err)
 		}

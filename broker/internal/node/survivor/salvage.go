@@ -27,7 +27,7 @@ import (
 type Salvaged struct {
 	Messages uint64 `json:"messages"`
 	Queues   int    `json:"queues"`
-	// Streams lists the streams in the backup, as "NAME in VHOST". The promoted site has reused their offsets, so
+	// Streams lists the streams in the backup, as "NAME in VHOST". The promoted site has passed their offsets, so
 	// the backup gives the streams new names.
 	Streams []string `json:"streams"`
 	// Unread lists the groups of which no directory has a replica.

@@ -17,7 +17,7 @@ import (
 // time selects the chunks.
 
 const (
-	// salvagedSuffix gives a salvaged stream a new name, because the promoted site has reused the stream's offsets.
+	// salvagedSuffix gives a salvaged stream a new name, because the promoted site's stream has passed its offsets.
 	salvagedSuffix = ".salvaged"
 	// overlap is how long before the cut's time the selection begins. It covers any difference between two brokers'
 	// clocks that is too small for the cluster to warn of.
@@ -46,7 +46,8 @@ func (r remnant) selectStreams(known *topology.State, since time.Time, head *bac
 		// Begin at that chunk. Leave out the consumers' stored offsets and the producers' ids (Names).
 		s.First, s.Last.Names = max(s.First, chunks.Chunk(run.Data).First()), nil
 		r.streams.Left = append(r.streams.Left, s)
-		head.Messages += s.Last.Next - s.First
+		info, _ := r.state.Stream(q.ID, "")
+		head.Messages += info.Jumps.Messages(s.First, s.Last.Next)
 		saved := *q
 		saved.Name = salvagedName(q)
 		renamed = append(renamed, &saved)

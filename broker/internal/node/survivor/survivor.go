@@ -196,9 +196,6 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 	defer streams.Close()
 	apply := applyToQueues(state, streams)
 	last, err := s.replay(id, from.At, apply)
-	if err == nil {
-		err = streams.Sync()
-	}
 	if err != nil {
 		return err
 	}
@@ -217,6 +214,15 @@ func (s *Survivor) takeOverGroup(id entry.GroupID) error {
 		if err := apply(0, last.Index, batchOf(time.Now().UnixNano(), ops)); err != nil {
 			return err
 		}
+	}
+	for _, q := range s.topology.Registry().All() {
+		if q.Group == id && q.IsStream() {
+			queue.AddLostStream(state, q.ID, queueargs.Defaults{}.Settings(q))
+		}
+	}
+	streams.Apply(jumpStreams(s.topology, state, state.Queues()...), state.Applied())
+	if err := streams.Sync(); err != nil {
+		return err
 	}
 	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
 		return err

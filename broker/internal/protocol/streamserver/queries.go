@@ -93,7 +93,9 @@ func (c *connection) queryOffset(ctx context.Context, r *proto.Request) error {
 	if err != nil {
 		return err
 	}
-	c.seenTurns.put(streamName{q.ID, r.Text}, info.Turn)
+	if !info.LacksRoom { // Otherwise a store must ask again, and be refused.
+		c.seenTurns.put(streamName{q.ID, r.Text}, info.Turn)
+	}
 	if !info.HasOffset {
 		return proto.NoOffset
 	}
@@ -117,7 +119,7 @@ func (c *connection) stats(ctx context.Context, r *proto.Request) error {
 	return nil
 }
 
-// storeOffset has no answer in which it could report a refusal.
+// storeOffset has no answer in which it could report a refusal. So it closes the connection if no store can succeed.
 func (c *connection) storeOffset(ctx context.Context, r *proto.Request) {
 	if len(r.Text) > maxName {
 		c.Fail(amqp.PreconditionFailed("the name of a stored offset has %d bytes, and the limit is %d", len(r.Text), maxName))
@@ -125,7 +127,7 @@ func (c *connection) storeOffset(ctx context.Context, r *proto.Request) {
 	}
 	q, err := c.findToTrack(ctx, r.Stream)
 	if err == nil {
-		c.control.StoreOffset(q, r.Text, r.Offset.Value, c.turnFor(ctx, q, r.Text))
+		c.storeIn(ctx, q, r.Text, r.Offset.Value)
 		return
 	}
 	c.warnOnce("an offset is not stored", "stream", r.Stream, "name", r.Text, "err", err.Error())
@@ -134,18 +136,23 @@ func (c *connection) storeOffset(ctx context.Context, r *proto.Request) {
 	}
 }
 
-// turnFor returns the latest turn that the connection knows, and asks the leader if it knows none. Without an
-// answer it assumes the oldest turn, with which an offset can only rise.
-func (c *connection) turnFor(ctx context.Context, q *topology.Queue, name string) messaging.KnownTurn {
+// storeIn stores an offset with the latest turn that the connection knows. It asks the leader about each new name.
+// Without an answer it assumes the oldest turn, with which an offset can only rise.
+func (c *connection) storeIn(ctx context.Context, q *topology.Queue, name string, offset uint64) {
 	key := streamName{q.ID, name}
-	if epoch, own := c.ownTurns[key]; own {
-		return messaging.KnownTurn{Epoch: epoch, Own: true}
-	}
 	if _, known := c.seenTurns[key]; !known {
 		info, _ := c.ask(ctx, q, name)
+		if info.LacksRoom {
+			c.Fail(topology.NoRoomForOffset(q.Name, name, messaging.MaxStreamNames))
+			return
+		}
 		c.seenTurns.put(key, info.Turn)
 	}
-	return messaging.KnownTurn{Epoch: c.seenTurns[key]}
+	turn := messaging.KnownTurn{Epoch: c.seenTurns[key]}
+	if epoch, own := c.ownTurns[key]; own {
+		turn = messaging.KnownTurn{Epoch: epoch, Own: true}
+	}
+	c.control.StoreOffset(q, name, offset, turn)
 }
 
 // turnEpochs holds the epoch of a turn for each name.

@@ -91,7 +91,7 @@ func (r *StreamReader) Await(ctx context.Context) error {
 }
 
 // Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
-// for a publish, or if another broker has failed to answer.
+// for a publish, or if another broker has failed to answer. The chunk of a jump comes alone.
 //
 // Errors: *streamfiles.Damage or *GapError, if no replica that can be reached has the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
@@ -106,10 +106,10 @@ func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) 
 		}
 		return nil, nil
 	}
-	if first := chunks.Chunk(run.Data); first.IsLost() {
+	if first := chunks.Chunk(run.Data); first.IsLost() && !first.IsJump() {
 		return nil, &GapError{first.Next()}
 	}
-	run.Data = chunks.BeforeLost(run.Data)
+	run.Data = firstPart(run.Data)
 	r.query.Offset, r.query.Hint = run.Tail()
 	r.query.Time = 0
 	return run.Data, nil

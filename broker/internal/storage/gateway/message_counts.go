@@ -36,8 +36,9 @@ type QueueCounts struct {
 	DueIn   time.Duration
 	// GetsDeadLetters is set if the queue has ever received a dead letter.
 	GetsDeadLetters bool
-	// FirstOffset and Segments describe a stream, whose retained messages count as ready.
-	FirstOffset, Segments uint64
+	// FirstOffset and Segments describe a stream, whose retained messages count as ready. SkippedOffsets counts the
+	// offsets from FirstOffset on that belong to jumps.
+	FirstOffset, Segments, SkippedOffsets uint64
 	figures.Gauges
 	QueueTraffic
 }
@@ -45,10 +46,13 @@ type QueueCounts struct {
 // Messages returns the number of ready, unacked and delayed messages.
 func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed }
 
+// NextOffset returns the offset of a stream's next message.
+func (c *QueueCounts) NextOffset() uint64 { return c.FirstOffset + c.Ready + c.SkippedOffsets }
+
 // These are the numbers of values in the counts of one queue. Each request says how many values its sender knows,
 // and the reply has no more.
 const (
-	countFields          = 43 // this release
+	countFields          = 44 // this release
 	fieldsWithoutReasons = 20 // release 0.3.0
 	minCountFields       = 13 // release 0.2.0
 )
@@ -74,6 +78,8 @@ func (c *QueueCounts) fields() [countFields]any {
 		&c.GotNothing, &c.DeduplicationKeys,
 		// Release 0.7.0:
 		(*uint64)(&c.WaitsFor),
+		// Release 0.8.0:
+		&c.SkippedOffsets,
 	}
 }
 

@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"context"
+	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -19,7 +21,7 @@ import (
 const (
 	searchFlag = 0
 	namesFlag  = 1
-	// searchReplyFlag tells NewSearchReply apart from NewStreamReply, which uses the flags 0 and 1.
+	// searchReplyFlag tells NewSearchReply apart from NewStreamReply, which uses the flags 0, 1 and 3.
 	searchReplyFlag = 2
 )
 
@@ -35,12 +37,12 @@ func (m *Message) StreamName() string { return m.text }
 // NewStreamReply answers a MsgStream with a description of the stream. streamInfo decodes it.
 func NewStreamReply(i queue.StreamInfo) *Message {
 	m := &Message{
-		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence),
+		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence, false, i.LacksRoom),
 		numbers: []uint64{i.First, i.Next, i.LastChunk, uint64(i.Newest), i.Bytes, i.Segments, i.Offset, i.Sequence},
 	}
-	// The last number is optional: streamInfo reads a missing one as 0.
-	if i.Turn > 0 {
-		m.numbers = append(m.numbers, i.Turn)
+	// The turn is optional: streamInfo reads a missing one as 0. The first offsets of the jumps follow it.
+	if i.Turn > 0 || i.Jumps != "" {
+		m.numbers = slices.AppendSeq(append(m.numbers, i.Turn), i.Jumps.All())
 	}
 	return m
 }
@@ -57,10 +59,14 @@ func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queu
 
 func (m *Message) streamInfo() queue.StreamInfo {
 	var n [9]uint64
-	copy(n[:], m.numbers)
+	var jumps chunks.Jumps
+	for _, first := range m.numbers[copy(n[:], m.numbers):] {
+		jumps = jumps.With(first)
+	}
 	return queue.StreamInfo{
 		First: n[0], Next: n[1], LastChunk: n[2], Newest: int64(n[3]), Bytes: n[4], Segments: n[5],
 		Offset: n[6], Sequence: n[7], HasOffset: m.flag(0), HasSequence: m.flag(1), Turn: n[8],
+		LacksRoom: m.flag(3), Jumps: jumps,
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 type Defaults struct {
 	// DeliveryLimit applies to queues of type quorum; 0 means no limit.
 	DeliveryLimit uint32
+	// FormatLevel returns the cluster's format level. If it is nil, the settings need no more than the lowest level.
+	FormatLevel func() uint64
 }
 
 // MaxDefaultDeliveryLimit keeps the default limit below the highest count that a queue can store.
@@ -28,6 +30,8 @@ func (d Defaults) Drops(q *topology.Queue) bool {
 // Settings returns the settings that q has in its group.
 func (d Defaults) Settings(q *topology.Queue) queue.Settings {
 	s := Settings(q)
+	// Other queues would only spend an op on the setting.
+	s.Revised = (s.LimitsBytes || q.IsStream()) && d.FormatLevel != nil && d.FormatLevel() >= topology.RevisedLevel
 	if q.IsStream() {
 		return s
 	}

@@ -34,9 +34,10 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.DeduplicationKeys = cs.replica.State.KnownKeys(q)
 	// A stream's retained messages count as ready. For any other queue, these figures are 0.
 	stream, _ := cs.replica.State.Stream(q, "")
-	c.Ready += stream.Next - stream.First
+	c.Ready += stream.Messages()
 	c.Bytes += stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
+	c.SkippedOffsets = stream.Next - stream.First - stream.Messages()
 	// A mirror has no dispatcher, so it knows none of the figures below this block. It computes DueIn from its wall
 	// clock, which stands in for the group's clock.
 	if cs.replica.Dispatcher == nil {
@@ -48,7 +49,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	if c.Delayed > 0 {
 		c.DueIn = time.Duration(max(info.NextDue-cs.replica.Time(), 0))
 	}
-	c.Ready = cs.replica.Dispatcher.Ready(q) + stream.Next - stream.First
+	c.Ready = cs.replica.Dispatcher.Ready(q) + stream.Messages()
 	c.Unacked = cs.replica.Dispatcher.Unacked(q)
 	// An "expelled" consumer was detached by a relocation, and has yet to follow the queue. It still counts.
 	c.Consumers = cs.replica.Dispatcher.Consumers(q) + cs.relocations.countExpelled(q)

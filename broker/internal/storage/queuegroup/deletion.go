@@ -69,9 +69,9 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 		// The deletion would lose the messages that are being dead-lettered. The gateway waits for them, and asks
 		// again with deadLettered set: see gateway.Requests.Delete.
 		return gateway.ErrDeadLettering
-	case ifEmpty && (d.deaths.HasJobs(q) || d.deaths.MayKeep(q)):
-		// A dead message stays in this queue until its target has it. That may take long with the strategy
-		// at-least-once. Such a message counts as leaving, but the deletion would lose it.
+	case ifEmpty && d.deaths.MayKeep(q):
+		// A dead message stays in this queue until its target accepts it. Such a message counts as leaving, but
+		// the deletion would lose it.
 		return gateway.ErrNotEmpty
 	}
 	return nil

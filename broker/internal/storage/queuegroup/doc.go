@@ -65,6 +65,7 @@
 //	counting  deliveries, acks and removals are counted
 //	capture   a backup reads a consistent snapshot
 //	bounds    a subscriber's queues take too much memory
+//	measuring a new byte limit learns the sizes of earlier messages
 //
 // # When a leader is lost
 //

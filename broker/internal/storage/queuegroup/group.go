@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/measuring"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -38,6 +39,7 @@ type Group struct {
 	streams    *streams
 	Delays     *Delays
 	Policies   *Policies
+	measurer   *measuring.Measurer
 	memory     *memoryLimits
 
 	// These parts know the sessions and send them messages.

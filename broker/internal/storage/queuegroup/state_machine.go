@@ -88,6 +88,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		// fx.Unannotated lists the queues that have dropped a message's annotations, because of a size limit.
 		g.memory.warnOfUnannotated(fx.Unannotated)
 		g.streams.applied(fx)
+		g.measurer.Applied(fx)
 		g.forecaster.applied(fx.Results)
 		g.Moves.applied(fx)
 		g.relocations.applied(fx)
@@ -112,6 +113,7 @@ func (g *Group) Lead(term uint64) {
 	g.sessions.lead()
 	g.requeues.lead()
 	g.streams.lead()
+	g.measurer.Lead()
 	// After a takeover, the lost site may have delivered any message up to the index Inherited. So the dispatcher marks
 	// those messages as redelivered.
 	g.Replica.Dispatcher.Inherit(g.config.Inherited)
@@ -153,6 +155,7 @@ func (g *Group) Follow() {
 	g.ttl.stop()
 	g.autoDelete.unconsumed.stop()
 	g.memory.follow()
+	g.measurer.Follow()
 	g.consumers.clear()
 	g.relocations.follow()
 	g.rejections.Follow()

@@ -38,6 +38,7 @@ func (s *streams) applied(fx *queue.Effects) {
 	s.noteNewStreams(fx.Created)
 	s.warnOfStaleOffsets(fx.StaleOffsets)
 	s.warnOfForgottenOffsets(fx.ForgottenOffsets)
+	s.warnOfRefusedOffsets(fx.RefusedOffsets)
 }
 
 // write passes an entry's effects to the files.
@@ -145,6 +146,16 @@ func (s *streams) warnOfStaleOffsets(stale []queue.StaleOffset) {
 	info, _ := s.replica.State.Queue(last.Queue)
 	s.replica.Loop.Logger().Warn("a stream ignores offsets, because another single active consumer has taken over, or an operator has changed the offset",
 		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", last.Name, "offset", last.Offset, "count", len(stale))
+}
+
+// warnOfRefusedOffsets logs one line for each entry. Most clients are refused before they send such an offset.
+func (s *streams) warnOfRefusedOffsets(refused []queue.StaleOffset) {
+	if len(refused) == 0 {
+		return
+	}
+	info, _ := s.replica.State.Queue(refused[0].Queue)
+	s.replica.Loop.Logger().Warn("a stream has no room for another stored offset; delete unused ones with mirrormq stream delete-offset",
+		"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "name", refused[0].Name, "count", len(refused))
 }
 
 func (s *streams) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
