@@ -67,6 +67,10 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 // PropertiesPart.
 func (p *Publisher) SetRetained(retained bool) { p.incoming.retained = retained }
 
+// SetFinder gives the begun publish other rules for finding its queues, unless f is nil. Such a route is not cached.
+// REQUIRES: the channel expects PropertiesPart.
+func (p *Publisher) SetFinder(f routing.Finder) { p.incoming.Finder = f }
+
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish. The
 // result is also true if the route depends on more than the key, as with a federated exchange.
 func (p *Publisher) IsRouted(exchange, key []byte) (bool, error) {

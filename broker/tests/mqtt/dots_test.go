@@ -92,8 +92,10 @@ func TestAChangeOfTheSettingLosesNoRetainedMessage(t *testing.T) {
 	b.expectOnly(s, "c.d", "slash")
 	s.Disconnect()
 
-	// With separating dots, the two topics would have one key.
-	bt.RestoreTo(t, from.Broker, "", bt.BackupOf(t, b.Broker, ""), 409)
+	// With separating dots, the two topics have one routing key, but still two retained messages.
+	to := startAnother(t)
+	bt.RestoreTo(t, to.Broker, "", bt.BackupOf(t, b.Broker, ""), 200)
+	to.clean().Subscribe("+/+:1").Receive("topic=a/b payload=slash")
 	bt.StopBroker(t, b.Broker)
 	b = startAnother(t, in(data), settings(separatingDots))
 	b.clean().Subscribe("+:1").Receive("topic=a.b payload=dot")

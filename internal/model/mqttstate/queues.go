@@ -110,6 +110,7 @@ func (s *Session) SharedQueues() (names []string) {
 type queueIndex struct {
 	sessions   map[string]int      // how many sessions have each queue
 	lookalikes map[string][]string // see State.Lookalikes
+	filters    map[string]string   // the filter of each shared queue, without its group
 }
 
 // replace updates the index after a session has changed from old to next. Either session may be nil. O(subscriptions)
@@ -128,7 +129,15 @@ func (x *queueIndex) replace(old, next *Session) {
 
 // count adds a session if the step is 1, and removes it if the step is -1.
 func (x *queueIndex) count(s *Session, step int) {
-	names := s.SharedQueues()
+	var names []string
+	for filter := range s.Filters() {
+		if rest, isShared := strings.CutPrefix(filter, SharePrefix); isShared {
+			name := SharedQueue(filter)
+			_, topics, _ := strings.Cut(rest, "/")
+			base.Put(&x.filters, name, topics)
+			names = append(names, name)
+		}
+	}
 	if hasLineBreak(s.Client) {
 		own := SessionQueues(s.Client)
 		names = append(names, own[:]...)
@@ -138,6 +147,7 @@ func (x *queueIndex) count(s *Session, step int) {
 		base.Put(&x.sessions, name, x.sessions[name]+step)
 		if x.sessions[name] == 0 {
 			delete(x.sessions, name)
+			delete(x.filters, name)
 		}
 	}
 }
@@ -164,6 +174,30 @@ func (s *State) Lookalikes(client string) []string { return s.queues.lookalikes[
 
 // Members returns the number of sessions that have a shared subscription's queue.
 func (s *State) Members(sharedQueue string) int { return s.queues.sessions[sharedQueue] }
+
+// Declines reports whether a queue's binding matches a topic only by mistake: one of the session's filters has a key that
+// fits, but none matches by the rules of MQTT. A queue declines nothing while its filter is not saved yet.
+// O(the session's subscriptions).
+func (s *State) Declines(queue, topic string) (declines bool) {
+	if filter, isShared := s.queues.filters[queue]; isShared {
+		return !Matches(filter, topic)
+	}
+	rest := strings.TrimPrefix(queue, QueuePrefix)
+	session := s.sessions[strings.TrimSuffix(rest[:max(len(rest)-1, 0)], "qos")]
+	if session == nil {
+		return false
+	}
+	for filter := range session.Filters() {
+		if Matches(filter, topic) {
+			return false
+		}
+		declines = declines || Matches(asLevels.Replace(filter), asLevels.Replace(topic))
+	}
+	return declines
+}
+
+// asLevels makes a filter or a topic match as its routing key does.
+var asLevels = strings.NewReplacer(".", "/", "*", "+")
 
 // HasQueue reports whether a queue of that name may belong to a session.
 func (s *State) HasQueue(name string) bool {

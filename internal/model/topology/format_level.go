@@ -115,6 +115,7 @@ import (
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
 //	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
+//	    the keys of retained messages whose topics have dots (State.RetainedForm)
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -161,6 +162,9 @@ const RevisedLevel = 8
 // SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
 const SetAsideLevel = 8
 
+// RetainedDotsLevel is the format level from which the retained messages of the topics a.b and a/b are two.
+const RetainedDotsLevel = 8
+
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 
@@ -184,7 +188,12 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 	if o.level <= s.formatLevel {
 		return OpResult{Code: Exists}
 	}
+	formerForm := s.RetainedForm()
 	s.formatLevel = o.level
+	if form := s.RetainedForm(); form != formerForm {
+		s.mqtt.rekeyRetained(form)
+		fx.MQTTChanged = true
+	}
 	// The brokers watch this counter through LinksVersion. When it rises, they work out again which links must run.
 	s.linkDefinitions++
 	fx.QueuesConfigured = append(fx.QueuesConfigured, s.registry.All()...) // Some settings depend on the level.

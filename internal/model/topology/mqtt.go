@@ -59,6 +59,9 @@ func (o changeMQTT) apply(s *State, fx *Effects) OpResult {
 	if d == nil {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
+	if o.retained != nil {
+		s.correctKey(o.retained)
+	}
 	if !o.change(d, fx) {
 		return OpResult{Code: InUse} // The op's condition does not hold.
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
 func TestACheckpointHasTheTopicKeys(t *testing.T) {
@@ -16,5 +17,26 @@ func TestACheckpointHasTheTopicKeys(t *testing.T) {
 	}
 	if restored, err := Restore(&saved); err != nil || restored.MQTT().TopicKeys() != want {
 		t.Errorf("got other keys or the error %v, want %+v", err, want)
+	}
+}
+
+func TestRetainedMessagesWithDotsGetKeysOfTheirOwnWithTheFormatLevel(t *testing.T) {
+	s := empty()
+	apply := func(code opCode, ops []byte) {
+		s.carryOut(parseMQTTOp(code, varint.NewReader(ops[1:])), new(Effects))
+	}
+	retain := func(topic string) { // as a broker does below RetainedDotsLevel
+		envelope := varint.AppendTexts(make([]byte, 7), topic, "")
+		apply(opRetain, AppendRetain(nil, "/", &mqttstate.Retained{Key: mqttstate.KeyForm(0).Key(topic), Message: append(envelope, 'x')}))
+	}
+	s.mqtt.byVhost["/"] = new(mqttstate.State)
+	retain("fw/1.2")
+	s.carryOut(raiseFormatLevel{RetainedDotsLevel}, new(Effects))
+	retain("fw/1/2")
+	retain("fw.1/2")
+	for key, want := range map[string]string{"fw.1/2": "fw/1.2", "fw.1.2": "fw/1/2", "fw/1.2": "fw.1/2"} {
+		if m := s.MQTT().Of("/").RetainedAt(key); m == nil || m.Topic() != want {
+			t.Errorf("the key %q has %v, want the topic %q", key, m, want)
+		}
 	}
 }

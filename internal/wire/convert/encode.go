@@ -14,7 +14,8 @@ import (
 func AppendAMQP10(dst []byte, m *Message) []byte {
 	var e encoder
 	e.properties.Load(m.Properties)
-	e.inexact = e.properties.Present&amqp.FlagClusterID != 0
+	clusterID, _ := e.properties.Get(amqp.FlagClusterID)
+	e.inexact = len(clusterID) > 0 // An empty one only marks a message from MQTT.
 	start := len(dst)
 	// The annotations precede most of what can be inexact. Few messages need the second attempt.
 	for keepOriginal := e.inexact; ; keepOriginal = true {

@@ -205,7 +205,7 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 	writable := s.topicRights(r, mqtt, args[0], users.Write, filter)
 	for m := range found.all {
 		switch {
-		case !writable.allows(m.Key):
+		case !writable.allowsTopic(m.Topic()):
 			p.Spared++
 		case p.isFull():
 			p.More++
@@ -256,7 +256,7 @@ func retainedDeletions(state *topology.State, vhost string, targets []apitypes.M
 		if size >= maxDigested {
 			return ops, targets[i:]
 		}
-		key := state.MQTT().TopicKeys().Form.Key(t.Name)
+		key := state.RetainedForm().Key(t.Name)
 		ops = topology.AppendDeleteRetained(ops, vhost, key, t.Version)
 		size += state.MQTT().Of(vhost).RetainedAt(key).Size()
 	}

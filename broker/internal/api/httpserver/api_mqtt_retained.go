@@ -25,6 +25,7 @@ type retainedSearch struct {
 	text        []byte // ?search, in lower case
 	lowered     []byte // a buffer for contains
 	shouldAbort func(int) bool
+	form        mqttstate.KeyForm // of the messages' keys
 
 	readable int   // counts the messages with and without the text
 	err      error // why all has ended early
@@ -41,7 +42,10 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 		f.err = apitypes.Invalid("filter: want a topic, in which + may stand for one level, and a final # for the rest")
 		return f
 	}
-	s.topology.View(func(state *topology.State) { f.snapshot = state.MQTT().Of(vhost).Matching(f.rights.form, filter) })
+	s.topology.View(func(state *topology.State) {
+		f.form = state.RetainedForm()
+		f.snapshot = state.MQTT().Of(vhost).Matching(f.form, filter)
+	})
 	return f
 }
 
@@ -60,7 +64,7 @@ func (f *retainedSearch) all(yield func(*mqttstate.Retained) bool) {
 			f.err = errSlowSearch
 			return
 		}
-		if m.HasExpired(now) || !f.rights.allows(m.Key) {
+		if m.HasExpired(now) || !f.rights.allowsTopic(m.Topic()) {
 			continue
 		}
 		f.readable++
@@ -131,7 +135,7 @@ func (s *mqttHandlers) retainedTree(w http.ResponseWriter, r *http.Request, args
 		return
 	}
 	f := s.searchRetained(r, mqtt, args[0], under+"+/#")
-	form := f.rights.form
+	form := f.form
 	writeFound(w, r, f, mqttstate.Branches(f.all, form.Key(under)), func(b mqttstate.Branch) apitypes.MQTTBranch {
 		topic := form.AppendTopic(nil, []byte(b.Key+".")) // Sparkplug's first level has its dot only before another level.
 		view := apitypes.MQTTBranch{Topic: string(topic[:len(topic)-1]), Below: b.Below}

@@ -17,6 +17,7 @@ const maxTopicQuestions = 1000
 // topicRights says which topics of MQTT's exchange a viewer may read, or write. It serves one request.
 type topicRights struct {
 	form mqttstate.KeyForm
+	user string
 	rule func(key string) bool
 	// err is set if the viewer lacks the right on the exchange, or once a backend has not answered. From then
 	// on, no topic is allowed.
@@ -25,7 +26,9 @@ type topicRights struct {
 
 func (t *topicRights) allows(key string) bool { return t.err == nil && t.rule(key) }
 
-func (t *topicRights) allowsTopic(topic string) bool { return t.allows(t.form.Key(topic)) }
+func (t *topicRights) allowsTopic(topic string) bool {
+	return t.allows(t.form.Key(topic)) && !t.form.Misleads(topic, t.allows, t.user) && t.err == nil
+}
 
 func anyKey(string) bool { return true }
 
@@ -36,6 +39,7 @@ func (s *mqttHandlers) topicRights(r *http.Request, mqtt MQTTSessions, vhost str
 	if id == nil {
 		return t
 	}
+	t.user = id.Name
 	q := login.Question{Vhost: vhost, Action: action, Kind: topology.ExchangeKind, Name: mqtt.MQTTExchange()}
 	t.err = id.Check(r.Context(), q)
 	if !id.HasOwnRights() {

@@ -35,6 +35,9 @@ type Route struct {
 	mayOutliveName bool
 }
 
+// Finder finds the queues of one message, in place of topology.State.RouteMessage. It runs under the topology's lock.
+type Finder func(s *topology.State, vhost string, exchange []byte, m topology.Message, dst []*topology.Queue) ([]*topology.Queue, bool, error)
+
 // Target holds a route's queues in one group.
 type Target struct {
 	Buffer Buffer

@@ -72,7 +72,7 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 		return r, nil
 	}
 	var basis topology.Basis
-	r, err := rt.make(exchange, topology.Message{Key: key, Basis: &basis})
+	r, err := rt.make(exchange, topology.Message{Key: key, Basis: &basis}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -168,16 +168,16 @@ func (rt *Router) Forget() {
 	rt.counted = 0
 }
 
-// ofMessage returns the route of one message for which the cached route r is not enough: either r.Varies is set, or the
-// message has more routing keys in its CC and BCC headers. The result is not cached.
-func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperties, o *queueargs.PublishOptions) (*Route, error) {
+// ofMessage returns the route of one message for which the cached route r is not enough: r.Varies is set, the
+// message has more routing keys in its CC and BCC headers, or "find" is not nil. The result is not cached.
+func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperties, o *queueargs.PublishOptions, find Finder) (*Route, error) {
 	m := topology.Message{Key: r.Key, More: more, Properties: properties, Chance: chanceOf(o), IsLocal: rt.Broker.Leads}
 	m.Headers = func() amqp.Table { return headersOf(properties) }
 	// Compute the route again after each wait for a relocation.
 	for {
 		var basis topology.Basis
 		m.Basis = &basis
-		made, err := rt.make(r.Exchange, m)
+		made, err := rt.make(r.Exchange, m, find)
 		if err != nil {
 			return nil, err
 		}
@@ -212,10 +212,10 @@ func chanceOf(o *queueargs.PublishOptions) uint64 {
 
 // make computes the route of a message. If m.Headers is nil, only the message's key has arrived yet. If that key
 // alone does not decide the route, the result has no queues, and has Route.Varies set.
-func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
+func (rt *Router) make(exchange []byte, m topology.Message, find Finder) (*Route, error) {
 	name := topology.StripName(string(exchange))
 	r := &Route{Exchange: []byte(name), Key: append([]byte(nil), m.Key...), Relocations: rt.Broker.Metadata.Relocations()}
-	varies, err := rt.findQueues(r, name, m)
+	varies, err := rt.findQueues(r, name, m, find)
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +238,10 @@ func (rt *Router) make(exchange []byte, m topology.Message) (*Route, error) {
 
 // findQueues checks that the user may publish a message to the named exchange. Under the same lock, it sets rt.queues,
 // rt.passed and r.ExchangeType. It reports whether the queues depend on more than the message's key.
-func (rt *Router) findQueues(r *Route, name string, m topology.Message) (varies bool, _ error) {
+func (rt *Router) findQueues(r *Route, name string, m topology.Message, find Finder) (varies bool, _ error) {
+	if find == nil {
+		find = (*topology.State).RouteMessage
+	}
 	rt.passed = nil
 	m.Deduplicated = &rt.passed // RouteMessage fills it.
 	var routeErr error
@@ -252,7 +255,7 @@ func (rt *Router) findQueues(r *Route, name string, m topology.Message) (varies 
 			return refusal
 		}
 		r.ExchangeType = countedTypeOf(x)
-		rt.queues, varies, routeErr = s.RouteMessage(rt.Vhost, r.Exchange, m, rt.queues[:0])
+		rt.queues, varies, routeErr = find(s, rt.Vhost, r.Exchange, m, rt.queues[:0])
 		return nil
 	})
 	return varies, cmp.Or(err, routeErr)

@@ -42,6 +42,7 @@ type Producers interface {
 type Publish struct {
 	Route   *Route
 	Options queueargs.PublishOptions // parsed from the headers
+	Finder  Finder                   // nil unless the protocol has rules of its own for this message
 
 	Unproved    UnprovedRoute // must be checked before the publish is answered
 	Unrefreshed bool          // the wait for the topology has failed, so no answer may promise the publish
@@ -165,12 +166,12 @@ func (v *Verifier) routeAgain(in *Publish, more []string, properties amqp.RawPro
 }
 
 // routeByHeaders computes a route for this one message, if its exchange and key alone don't decide. That is so if the
-// route depends on the message (Route.Varies), or if the message has further keys in CC or BCC.
+// route depends on the message (Route.Varies), or if the message has further keys in CC or BCC, or a Finder.
 func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.RawProperties) (err error) {
-	if !in.Route.Varies && len(more) == 0 {
+	if !in.Route.Varies && len(more) == 0 && in.Finder == nil {
 		return nil
 	}
-	in.Route, err = v.Router.ofMessage(in.Route, more, properties, &in.Options)
+	in.Route, err = v.Router.ofMessage(in.Route, more, properties, &in.Options, in.Finder)
 	if err == nil {
 		in.RouteBytes = in.Route.size()
 	}

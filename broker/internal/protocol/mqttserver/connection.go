@@ -46,6 +46,7 @@ type connection struct {
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // the buffer of keyOf
 	aliases       topicAliases
+	spelled       spelledTopics
 	inbound       inbound
 	batch         batch
 	tickets       openTickets

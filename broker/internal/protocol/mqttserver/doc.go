@@ -13,7 +13,7 @@
 //	the reader's loop                        connection.go, batch.go, commit.go
 //	PUBLISH from a client, and its answer    publish.go, answers.go, ticket.go, open_tickets.go
 //	its packet id at QoS 2, its alias        inbound.go, topic_aliases.go
-//	the routing keys of topics with dots     key_form.go
+//	the routing keys of topics with dots     key_form.go, dots.go
 //	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, subscription.go, channel.go, topic.go, retained.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, chores.go, orphans.go, flights_saved.go
@@ -69,5 +69,5 @@
 //	flights         producer | last sequence | count | { id | sequence }… | { id | uid | step }…
 //
 // A message in a queue has its envelope in the header x-mqtt, unless its routing key and its AMQP properties
-// describe it completely.
+// describe it completely. It then has an empty cluster-id, which says that an MQTT client has published it.
 package mqttserver

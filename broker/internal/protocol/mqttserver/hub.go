@@ -30,6 +30,9 @@ import (
 // wider binding only brings surplus messages, which the hub drops because no subscription matches them.
 const exactBindings = 500
 
+// hubPrefix begins the name of a hub's queue.
+const hubPrefix = "mqtt-hub-"
+
 var errHubLost = mqtt.Errorf(mqtt.Unavailable, "this broker's queue for clean sessions is lost")
 
 // hub passes messages to the clean sessions of one vhost on this broker. It consumes one exclusive queue, and lives
@@ -143,7 +146,7 @@ func (h *hub) removeSubscriptionsOf(ctx context.Context, c *connection) {
 // startHub starts a vhost's hub. REQUIRES: the server's mutex is held.
 func (s *Server) startHub(vhost string, form mqttstate.KeyForm) *hub {
 	h := &hub{
-		server: s, vhost: vhost, form: form, queue: "mqtt-hub-" + rand.Text(),
+		server: s, vhost: vhost, form: form, queue: hubPrefix + rand.Text(),
 		ready: make(chan struct{}), unused: make(chan struct{}), members: map[*connection]bool{},
 	}
 	h.mu.bindings = map[string]*hubBinding{}
@@ -209,7 +212,7 @@ func (h *hub) Take(d *messaging.Delivery) {
 // match collects a delivery's subscriptions by member, in connection.matched, and lists those members in h.touched.
 func (h *hub) match(d *messaging.Delivery) {
 	h.mu.RLock()
-	h.mu.index.visit(d, func(s *subscription) {
+	h.mu.index.visit(d, h.form, func(s *subscription) {
 		s.conn.matched = append(s.conn.matched, s)
 		if len(s.conn.matched) == 1 {
 			h.touched = append(h.touched, s.conn)

@@ -28,6 +28,11 @@ func (s *Server) topicKeys() (k topology.TopicKeys) {
 	return k
 }
 
+func (s *Server) retainedForm() (form mqttstate.KeyForm) {
+	s.Store.View(func(t *topology.State) { form = t.RetainedForm() })
+	return form
+}
+
 // wantedForm applies this broker's settings to a form. A setting that is absent leaves its flag as it is.
 func (s *Server) wantedForm(form mqttstate.KeyForm) mqttstate.KeyForm {
 	set := func(flag mqttstate.KeyForm, on bool) {

@@ -41,6 +41,7 @@ type message struct {
 	retain         bool
 	expires        bool
 	hasValidTopic  bool // MQTT allows the topic; an AMQP client's routing key may be anything
+	isFromMQTT     bool // an MQTT client has published it, so the topic is exact
 }
 
 // remaining returns the seconds that are left of the message's life. REQUIRES: m.expires.
@@ -69,6 +70,7 @@ func parseMessage(b []byte) *message {
 		return nil
 	}
 	m.payload, m.hasValidTopic = r.Rest(), mqtt.IsTopic(m.topic)
+	m.isFromMQTT = true
 	return m
 }
 
@@ -85,8 +87,13 @@ func (m *message) retained(form mqttstate.KeyForm) *mqttstate.Retained {
 	return r
 }
 
-// plainProperties are the AMQP properties of a message without an envelope, for QoS 0 and 1.
-var plainProperties = [2]amqp.RawProperties{(&amqp.Properties{DeliveryMode: 1}).Append(nil), (&amqp.Properties{DeliveryMode: 2}).Append(nil)}
+// plainProperties are the AMQP properties of a message without an envelope, for QoS 0 and 1. Their empty cluster-id
+// tells the topic a/b from an AMQP client's key a.b, which the filter a.b gets too. AMQP no longer uses that property,
+// so unlike a header, it changes nothing for AMQP's consumers.
+var plainProperties = [2]amqp.RawProperties{
+	(&amqp.Properties{DeliveryMode: 1, Present: amqp.FlagClusterID}).Append(nil),
+	(&amqp.Properties{DeliveryMode: 2, Present: amqp.FlagClusterID}).Append(nil),
+}
 
 // encodeProperties returns the message's properties for AMQP. The sequence is 0 unless the message is published by
 // an idempotent producer.
@@ -153,12 +160,30 @@ func messageOf(d *messaging.Delivery, form mqttstate.KeyForm) (m *message) {
 	if m == nil || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
 		m = &message{topic: form.AppendTopic(key[:0], key), properties: propertiesOf(d.Properties, d.Exchange, form)}
 		m.hasValidTopic = mqtt.IsTopic(m.topic)
+		mark, isMarked := d.Properties.Text(amqp.FlagClusterID)
+		m.isFromMQTT = isMarked && len(mark) == 0
 		if d.Properties.IsPersistent() {
 			m.qos = 1
 		}
 	}
+	if _, hasCC := headers.Lookup("CC"); hasCC || len(d.BCC) > 0 { // An AMQP client has passed it on with further keys.
+		m.isFromMQTT = false
+	}
 	m.payload = payload
 	return m
+}
+
+// dottedTopicOf returns the topic in a delivery's envelope if it has a dot and fits the routing key, and otherwise nil.
+func dottedTopicOf(headers amqp.RawTable, key []byte, form mqttstate.KeyForm) []byte {
+	envelope, _ := headers.Lookup(envelopeHeader)
+	if !hasDot(envelope.Bytes) {
+		return nil
+	}
+	m := parseMessage(envelope.Bytes)
+	if m == nil || !hasDot(m.topic) || !bytes.Equal(form.AppendKey(nil, m.topic), key) {
+		return nil
+	}
+	return m.topic
 }
 
 // queuedMessageOf is like messageOf, but leaves a large payload in its queue.

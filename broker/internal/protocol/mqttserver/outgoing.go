@@ -25,7 +25,7 @@ type outgoing struct {
 	dup            bool          // the flag DUP: the client may have got the message before
 	isFromRetained bool          // the entry belongs to the retained messages with which a subscription begins
 	// slashed says that the client gets the topic with slashes for dots. The topics a.b and a/b can have the same
-	// routing key, so the filter a/b may get a message for a.b. The client must see a topic that matches its filter.
+	// routing key, so without Server.isExact the filter a/b gets a message for a.b. The client must see a topic that matches its filter.
 	slashed bool
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -133,7 +134,7 @@ func (p *publication) retain() error {
 	c, m, a := p.conn, &p.message, &p.answer
 	stamped := *m
 	stamped.uid = cmp.Or(m.uid, c.tickets.stamp)
-	r := stamped.retained(c.form)
+	r := stamped.retained(c.server.retainedForm())
 	if len(r.Message) > maxRetained {
 		return mqtt.Errorf(mqtt.QuotaExceeded, "a retained message has %d bytes, and the limit is %d", len(r.Message), maxRetained)
 	}
@@ -197,7 +198,24 @@ func (c *connection) check(m *message) (routed bool, err error) {
 	case len(m.payload) > c.server.MaxMessage:
 		return false, mqtt.Errorf(mqtt.TooLarge, "a payload has %d bytes, and the limit is %d", len(m.payload), c.server.MaxMessage)
 	}
-	return c.Plain.Publisher.IsRouted(c.server.exchange, key)
+	routed, err = c.Plain.Publisher.IsRouted(c.server.exchange, key)
+	if err != nil {
+		return false, err
+	}
+	return routed || c.reachesAWildcard(m.topic), c.checkPublishedSpelling(m.topic)
+}
+
+// reachesAWildcard reports whether a topic reaches a queue although its key matches no binding.
+func (c *connection) reachesAWildcard(topic []byte) bool {
+	find := c.server.finderFor(c.form, topic)
+	if find == nil {
+		return false
+	}
+	var queues []*topology.Queue
+	c.server.Store.View(func(t *topology.State) {
+		queues, _, _ = find(t, c.vhost, c.server.exchange, topology.Message{Key: c.keyOf(topic)}, nil)
+	})
+	return len(queues) > 0
 }
 
 // keyOf returns a topic's routing key, which is valid until the next call.
@@ -267,6 +285,7 @@ func (c *connection) publishOn(ch *messaging.Channel, topic []byte, properties a
 		return errFormChanged
 	}
 	ch.Publisher.SetRetained(retained)
+	ch.Publisher.SetFinder(c.server.finderFor(c.form, topic))
 	if err := ch.Publisher.SetProperties(properties, uint64(len(payload))); err != nil {
 		return err
 	}

@@ -1,7 +1,11 @@
 package mqttserver
 
 import (
+	"errors"
+
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/users"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
 
@@ -30,9 +34,21 @@ func (c *connection) checkSubscriptions() error {
 		if why == nil {
 			why = c.Access().RevokedBinding(c.server.Exchange, s.key)
 		}
+		if why == nil {
+			why = c.revokedSpelling(s)
+		}
 		if why != nil {
 			return mqtt.Errorf(mqtt.NotAuthorized, "the session's subscription to %.200q is no longer allowed: %s", s.Filter, why.Reason())
 		}
 	}
 	return nil
+}
+
+// revokedSpelling is checkSpelling for an existing subscription, which an unavailable backend must not end.
+func (c *connection) revokedSpelling(s *subscription) *amqp.Error {
+	refusal, isRefused := errors.AsType[*amqp.Error](c.checkSpelling(users.Read, s.topics))
+	if !isRefused || refusal.Temporary {
+		return nil
+	}
+	return refusal
 }

@@ -131,7 +131,7 @@ func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messagin
 	if share := ch.share.Load(); share != nil {
 		return append(matched, share)
 	}
-	s.mu.index.visit(d, func(sub *subscription) {
+	s.mu.index.visit(d, s.conn.form, func(sub *subscription) {
 		usesThisQueue := (sub.Options.QoS() == 0) == (ch.qos == 0)
 		if usesThisQueue {
 			matched = append(matched, sub)

@@ -29,6 +29,8 @@ type subscription struct {
 	topics   string // the filter, without the prefix of a shared subscription
 	key      string // the pattern for its binding
 	isShared bool
+	// hasKeySyntax says that the filter has a dot or a star, so its pattern may match the keys of other topics.
+	hasKeySyntax bool
 }
 
 // newSubscription returns nil for a filter that MQTT forbids, or that is too long.
@@ -46,6 +48,7 @@ func newSubscription(c *connection, given mqtt.Subscription) *subscription {
 	if !mqttstate.IsFilter(s.topics) {
 		return nil
 	}
+	s.hasKeySyntax = strings.ContainsAny(s.topics, ".*")
 	if s.key = c.form.Key(s.topics); s.key == "" || len(s.key) > maxKey {
 		return nil
 	}
@@ -78,6 +81,8 @@ func (s *subscription) refusal(m *message) *traces.Step {
 		return withheldSystem
 	case m.origin != 0 && m.origin == s.conn.origin && s.isNoLocal(): // The origin identifies the publishing client.
 		return withheldOwn
+	case s.isLookalike(m):
+		return withheldLookalike
 	}
 	return nil
 }
@@ -98,22 +103,15 @@ func (s *subscription) isNoLocal() bool {
 func (s *subscription) keepsRetain() bool { return s.Options.KeepsRetain() || s.conn.isBridge }
 
 // matches reports whether the filter matches a topic by the rules of MQTT, in which a dot separates nothing.
-func (s *subscription) matches(topic string) bool {
-	more := true // the topic has a further level
-	for wanted := range strings.SplitSeq(s.topics, "/") {
-		if wanted == "#" {
-			return true
-		}
-		if !more {
-			return false
-		}
-		var level string
-		level, topic, more = strings.Cut(topic, "/")
-		if wanted != "+" && wanted != level {
-			return false
-		}
+func (s *subscription) matches(topic string) bool { return mqttstate.Matches(s.topics, topic) }
+
+// isLookalike reports whether the filter matches only the key of an MQTT client's message, and not its topic. An AMQP
+// client's message has no topic but its key.
+func (s *subscription) isLookalike(m *message) bool {
+	if !m.isFromMQTT || !(s.hasKeySyntax || hasDot(m.topic)) {
+		return false
 	}
-	return !more
+	return s.conn.server.isExact() && !s.matches(string(m.topic))
 }
 
 func appendSubscription(dst []byte, s *subscription) []byte {
@@ -153,13 +151,19 @@ func (x *index) remove(s *subscription) {
 }
 
 // visit calls f with each subscription that matches a delivery, once for each matching key. A delivery's keys are
-// its routing key, and those that an AMQP publisher has given in CC and BCC.
-func (x *index) visit(d *messaging.Delivery, f func(*subscription)) {
+// its routing key, and those that an AMQP publisher has given in CC and BCC. A topic with a dot has further
+// spellings, which only its publisher's broker has used for routing.
+func (x *index) visit(d *messaging.Delivery, form mqttstate.KeyForm, f func(*subscription)) {
 	x.visitKey(d.RoutingKey, f)
 	for _, key := range d.BCC.Strings() {
 		x.visitKey([]byte(key), f)
 	}
 	headers, _ := d.Properties.Headers()
+	if topic := dottedTopicOf(headers, d.RoutingKey, form); topic != nil {
+		for _, key := range form.Spellings(string(topic))[1:] {
+			x.visitKey([]byte(key), f)
+		}
+	}
 	if cc, _ := headers.Lookup("CC"); cc.Type == 'A' { // an array
 		for key, rest, ok := amqp.CutField(cc.Bytes); ok; key, rest, ok = amqp.CutField(rest) {
 			x.visitKey(key.Bytes, f)

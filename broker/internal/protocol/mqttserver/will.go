@@ -147,10 +147,14 @@ func (s *Server) QueuesOfWill(vhost string, session *mqttstate.Session) (queues 
 	if w == nil {
 		return nil
 	}
+	find := s.finderFor(w.form, w.topic)
+	if find == nil {
+		find = (*topology.State).RouteMessage
+	}
 	s.Store.View(func(t *topology.State) {
 		m := topology.Message{Key: w.key, Headers: func() amqp.Table { return nil }}
 		// The only errors are a missing vhost or exchange, and then no queue gets the will.
-		queues, _, _ = t.RouteMessage(vhost, []byte(w.exchange), m, nil)
+		queues, _, _ = find(t, vhost, []byte(w.exchange), m, nil)
 	})
 	return queues
 }
@@ -164,10 +168,17 @@ func (s *Server) checkWill(w *will, client string) (err error) {
 		return nil
 	}
 	s.Store.View(func(t *topology.State) {
+		check := func(key string) *amqp.Error {
+			return t.CheckClientTopics(w.user, client, users.Write, t.Exchange(w.vhost, w.exchange), key)
+		}
 		refusal := cmp.Or(
 			t.CheckAccess(w.user, w.vhost, users.Write, topology.ExchangeKind, w.exchange),
-			t.CheckClientTopics(w.user, client, users.Write, t.Exchange(w.vhost, w.exchange), string(w.key)),
+			check(string(w.key)),
 		)
+		allows := func(key string) bool { return check(key) == nil }
+		if refusal == nil && s.isExact() && w.form.Misleads(string(w.topic), allows, w.user, client) {
+			refusal = refusedSpelling(string(w.topic), w.user)
+		}
 		// A nil pointer must not be assigned to err, which would then differ from nil.
 		if refusal != nil {
 			err = refusal
@@ -189,7 +200,7 @@ func (s *Server) retainWill(ctx context.Context, held *mqttstate.Session, w *wil
 	if !w.retain {
 		return nil, nil
 	}
-	retained := w.retained(w.form)
+	retained := w.retained(s.retainedForm())
 	t, ops := s.beginTicket(w.vhost, held.Client, held.ID)
 	// This call only checks the limit, so that a hopeless change stays out of the log.
 	_, err := s.quota().growthBy(w.vhost, retained, 0)
@@ -222,7 +233,7 @@ func (s *Server) routeWill(ctx context.Context, w *will) error {
 	if w.uid != 0 {
 		producer, sequence = w.uid, 1
 	}
-	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload, w.isRetained)
+	err = client.Store([]byte(w.exchange), w.key, w.encodeProperties(w.form, producer, sequence), w.payload, w.isRetained, s.finderFor(w.form, w.topic))
 	switch {
 	case errors.Is(err, inprocess.ErrRefused):
 		s.refuseWill(w, err)

@@ -97,8 +97,11 @@ func oddTopics(v *visit) {
 	device := v.connect("client=@device clean=1")
 	device.publish("topic=$system/@/a payload=hidden")
 	device.publish("topic=plain/@.a payload=shown")
-	slashed.receive("topic=plain/@/a payload=shown")
+	device.publish("topic=plain/@/a payload=slash")
+	device.publish("topic=plain/@.a payload=last")
+	slashed.receive("topic=plain/@/a payload=slash")
 	dotted.receive("topic=plain/@.a payload=shown")
+	dotted.receive("topic=plain/@.a payload=last")
 }
 
 func clientLimits(v *visit) {
