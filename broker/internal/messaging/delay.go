@@ -1,11 +1,29 @@
 package messaging
 
 import (
+	"context"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
+
+// noteDelay tells the router whether the arriving publish has a delay, because that may change its route.
+func (p *Publisher) noteDelay(properties amqp.RawProperties) {
+	in := &p.incoming
+	delay, _ := queueargs.ParseDelay(properties, time.Now())
+	in.IsDelayed = delay.For > 0 && !p.parts.bridge
+	in.IsMandatory = in.mandatory
+}
+
+// declareOwnQueue implements routing.Broker.DeclareQueue.
+func (s *Service) declareOwnQueue(wanted topology.Queue) error {
+	ctx, cancel := s.config.CallContext(context.Background())
+	defer cancel()
+	_, _, err := s.metadata.DeclareQueue(ctx, wanted)
+	return err
+}
 
 // takeDelay reads the headers that delay a message, such as x-delay. It sets the delay of the arriving publish, and
 // returns the properties to store. The result is valid until the next call. REQUIRES: the publish has its final

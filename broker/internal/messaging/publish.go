@@ -125,6 +125,9 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if p.isBridged() || (in.Options.IsReload && len(in.Route.Exchange) == 0) { // The message must reach only the named queue.
 		extraKeys = nil
 	}
+	if in.Options.MayDelay {
+		p.noteDelay(properties)
+	}
 	// The route of BeginPublish knew only the exchange and the key, and this broker's topology may have been outdated.
 	if err := p.parts.verifier.Complete(&in.Publish, extraKeys, properties, p.isAnswered()); err != nil {
 		return err

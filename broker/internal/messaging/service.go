@@ -131,7 +131,7 @@ func New(metadata Metadata, config Config) *Service {
 	s.SetReplicas(config.Replicas, config.Replicas)
 	s.routing = routing.Broker{
 		Metadata: metadata, Cluster: config.Cluster, Quorums: &s.quorums, Memory: &s.held.Routes,
-		PublishTimeout: config.PublishTimeout, Leads: config.Leads, IsLate: config.IsLate,
+		PublishTimeout: config.PublishTimeout, Leads: config.Leads, IsLate: config.IsLate, DeclareQueue: s.declareOwnQueue,
 	}
 	s.declaring = declare.Broker{
 		Metadata: metadata, Quorums: &s.quorums, DefaultQueueType: config.DefaultQueueType, Replay: config.Replay, AwaitAlarm: config.AwaitAlarm,

@@ -120,6 +120,9 @@ func (o declareQueue) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: Invalid, Name: q.Name}
 	}
 	// A history queue keeps the latest messages of an x-recent-history exchange, so that exchange must still exist.
+	if orphan := h.checkDelayQueueOwner(q); orphan.Code != OK {
+		return orphan
+	}
 	if orphan := h.checkHistoryOwner(q); orphan.Code != OK {
 		return orphan
 	}

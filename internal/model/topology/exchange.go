@@ -49,6 +49,8 @@ type exchange struct {
 	// x.history names the queue that keeps the latest messages of an exchange of RecentHistoryKind. Otherwise it is
 	// "".
 	history string
+	// delayQueue names the queue in which the exchange keeps delayed messages, or is "". The queue may not exist yet.
+	delayQueue string
 	// deduplication is nil unless the exchange deduplicates.
 	deduplication *Deduplication
 }
@@ -61,6 +63,7 @@ func newExchange(e Exchange) *exchange {
 	if q := e.HistoryQueue(); q != nil {
 		x.history = q.Name
 	}
+	x.delayQueue = delayQueueName(&e)
 	return x
 }
 

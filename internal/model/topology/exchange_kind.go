@@ -17,7 +17,7 @@ const (
 	LocalRandomKind    = "x-local-random"
 	RecentHistoryKind  = "x-recent-history"
 	// An exchange of DelayedKind routes at once, like the type that its DelayedTypeArgument names. The queues then
-	// delay the messages.
+	// delay the messages: see delay_queue.go.
 	DelayedKind = "x-delayed-message"
 	// An exchange of DeduplicationKind routes as a fanout exchange. The queues drop the duplicates.
 	DeduplicationKind = "x-message-deduplication"

@@ -33,8 +33,8 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 	for _, q := range s.registry.All() {
 		// A history queue holds the latest messages of an x-recent-history exchange, and belongs in the copy if that
 		// exchange does. The exchanges are chosen below, so keep all history queues here. That is harmless, because
-		// declaring a history queue fails if its exchange was not copied.
-		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() {
+		// declaring a history queue fails if its exchange was not copied. The same holds for a delay queue.
+		if !selected.Has(q.Vhost, q.Name) && !q.IsHistory() && !q.IsDelayQueue() {
 			continue
 		}
 		if q.Exclusive || q.InMemory() {

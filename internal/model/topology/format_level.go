@@ -116,6 +116,7 @@ import (
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
 //	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
 //	    the keys of retained messages whose topics have dots (State.RetainedForm)
+//	    the delay queues of exchanges (delay_queue.go)
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -164,6 +165,9 @@ const SetAsideLevel = 8
 
 // RetainedDotsLevel is the format level from which the retained messages of the topics a.b and a/b are two.
 const RetainedDotsLevel = 8
+
+// DelayQueueLevel is the format level from which an exchange may have a delay queue.
+const DelayQueueLevel = 8
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

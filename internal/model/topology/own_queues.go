@@ -11,7 +11,7 @@ import (
 // queues, and would not notice if they dropped messages. So policies and the queue limit skip them.
 // Queue.IsInternal recognizes them in two ways:
 //
-//   - by their names, which no client can declare: the queues of x-recent-history exchanges, the streams of traces,
+//   - by their names, which no client can declare: the history and delay queues of exchanges, the streams of traces,
 //     and the queues of direct replies;
 //   - by their owner, a connection of the broker itself: the helper queues of the MQTT server, of a shovel that
 //     reads an exchange, and of a migration.
@@ -33,7 +33,9 @@ func (q *Queue) IsInternal() bool {
 // IsHidden reports whether no client can list the queue, or reach it by its name.
 func (q *Queue) IsHidden() bool { return isHiddenName(q.Name) }
 
-func isHiddenName(queue string) bool { return isHistoryName(queue) || traces.IsStream(queue) }
+func isHiddenName(queue string) bool {
+	return isHistoryName(queue) || strings.HasPrefix(queue, delayPrefix) || traces.IsStream(queue)
+}
 
 // policiesOf returns the policies of a set that apply to a queue, or nil. None applies to the broker's own queues.
 func policiesOf(q *Queue, set *policies.Set) *policies.Applied {

@@ -76,7 +76,7 @@ func (h *vhost) unbind(b *binding, fx *Effects) {
 	}
 }
 
-// removeExchange removes x with its bindings, and with the queue that keeps its latest messages (x.history), if it has
+// removeExchange removes x with its bindings, and with its history queue or its delay queue, if it has
 // one. Then it removes every auto-delete exchange that has lost its last binding as a result. It uses a list and not
 // recursion, since a client can chain any number of exchanges.
 func (h *vhost) removeExchange(x *exchange, fx *Effects) {
@@ -91,7 +91,7 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 		h.federated.noteExchange(x, nil) // Without policies, x is no longer listed as federated.
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
-		if q := h.queues[x.history]; q != nil {
+		if q := h.queues[x.history+x.delayQueue]; q != nil { // At most one of the names is set.
 			h.removeQueue(q, fx)
 		}
 		// Remove the bindings from x at their destinations. x's own routing index goes away with x.

@@ -37,6 +37,24 @@ func (a *queueAccess) readable(ctx context.Context, user *login.Identity, vhost,
 	return q, nil
 }
 
+// readableDelays is like readable, but also finds the delay queue of an exchange that the user may read.
+func (a *queueAccess) readableDelays(ctx context.Context, user *login.Identity, vhost, name string) (q *topology.Queue, err error) {
+	exchange, isExchange := topology.CutDelayQueue(name)
+	if !isExchange {
+		return a.readable(ctx, user, vhost, name)
+	}
+	right := reading(vhost, exchange)
+	right.Kind = topology.ExchangeKind
+	if err := cmp.Or(a.broker.Serving(), checkRight(ctx, user, right)); err != nil {
+		return nil, err
+	}
+	a.broker.View(func(state *topology.State) { q = state.DelayQueue(vhost, exchange) })
+	if q == nil {
+		return nil, apitypes.ErrNotFound
+	}
+	return q, nil
+}
+
 // messagesError replaces an error that is caused by a change of leader or group with a clearer error.
 func (a *queueAccess) messagesError(err error) error {
 	switch {

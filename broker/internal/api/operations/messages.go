@@ -25,7 +25,11 @@ type Backlog struct {
 
 // Browse implements httpserver.Messages.
 func (b *Backlog) Browse(ctx context.Context, user *login.Identity, queue apitypes.QueueName, selected backlog.Selection, count, payload int) ([]backlog.Message, backlog.Part, error) {
-	q, err := b.access.readable(ctx, user, queue.Vhost, queue.Name)
+	find := b.access.readable
+	if selected.Delayed {
+		find = b.access.readableDelays
+	}
+	q, err := find(ctx, user, queue.Vhost, queue.Name)
 	if err != nil {
 		return nil, backlog.Part{}, err
 	}
@@ -37,7 +41,7 @@ func (b *Backlog) Browse(ctx context.Context, user *login.Identity, queue apityp
 func (b *Backlog) EndDelays(ctx context.Context, user *login.Identity, queue apitypes.QueueName, cancel bool, r *apitypes.DelayedRequest) (
 	done apitypes.DelaysEnded, err error,
 ) {
-	q, err := b.access.readable(ctx, user, queue.Vhost, queue.Name)
+	q, err := b.access.readableDelays(ctx, user, queue.Vhost, queue.Name)
 	if err == nil {
 		done, err = b.store.EndDelays(ctx, q, cancel, r)
 	}

@@ -143,7 +143,12 @@ func (s *Source) Describe(names []apitypes.QueueName) []apitypes.Queue {
 
 func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error) {
 	var record *topology.Queue
-	s.View(func(state *topology.State) { record = state.Queue(vhost, name) })
+	s.View(func(state *topology.State) {
+		record = state.Queue(vhost, name)
+		if exchange, isDelayQueue := topology.CutDelayQueue(name); isDelayQueue {
+			record = state.DelayQueue(vhost, exchange)
+		}
+	})
 	if record == nil {
 		return apitypes.Queue{}, nil, apitypes.ErrNotFound
 	}

@@ -103,6 +103,8 @@ func (s *Store) delayEnd(q *topology.Queue, cancel bool) (queue.DelayEnd, error)
 	switch {
 	case cancel:
 		return queue.CancelAll, nil
+	case q.IsDelayQueue(): // It passes each message on when it is due.
+		return queue.ReleaseAll, nil
 	case s.Metadata.FormatLevel() >= topology.LimitRuleLevel:
 		return queue.ReleaseIfRoom, nil
 	case settings.MayDiscardNew():

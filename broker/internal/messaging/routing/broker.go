@@ -24,6 +24,8 @@ type Broker struct {
 	Leads func(*topology.Queue) bool
 	// IsLate reports whether changes of the topology don't wait for this broker, because it is sick. It may be nil.
 	IsLate func() bool
+	// DeclareQueue creates a queue of the broker itself, unless it exists.
+	DeclareQueue func(topology.Queue) error
 
 	Types     TypeCounts
 	exchanges countedExchanges

@@ -26,8 +26,10 @@ type Route struct {
 	ExchangeType CountedType
 	Counts       *ExchangeCounts // nil if the exchange isn't counted
 
-	basis       topology.Basis // the parts of the topology that the route depends on
-	isOfMessage bool           // the route was computed for one message, and is not cached
+	basis        topology.Basis // the parts of the topology that the route depends on
+	delays       bool           // the exchange was declared as delaying
+	hasLateQueue bool           // see topology.Queue.IsLate
+	isOfMessage  bool           // the route was computed for one message, and is not cached
 	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
 	// group still accepts publishes for it. A publish by an outdated route would then reach the old queue without an
 	// error. The connection's own exclusive queues don't count, because their client never means a later queue of the

@@ -255,6 +255,7 @@ func (rt *Router) findQueues(r *Route, name string, m topology.Message, find Fin
 			return refusal
 		}
 		r.ExchangeType = countedTypeOf(x)
+		r.delays = x.Delays()
 		rt.queues, varies, routeErr = find(s, rt.Vhost, r.Exchange, m, rt.queues[:0])
 		return nil
 	})
@@ -264,6 +265,7 @@ func (rt *Router) findQueues(r *Route, name string, m topology.Message, find Fin
 // addQueue adds a queue to a route, in the target of the queue's group.
 func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	r.Relocating = r.Relocating || q.Next != 0
+	r.hasLateQueue = r.hasLateQueue || q.IsLate()
 	r.mayOutliveName = r.mayOutliveName || (q.MayOutliveName() && q.Owner != rt.Owner)
 	b, err := rt.Submitter.BufferFor(q)
 	if err != nil {

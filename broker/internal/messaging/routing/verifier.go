@@ -43,6 +43,8 @@ type Publish struct {
 	Route   *Route
 	Options queueargs.PublishOptions // parsed from the headers
 	Finder  Finder                   // nil unless the protocol has rules of its own for this message
+	// IsDelayed says that the message has a delay. IsMandatory is set only then.
+	IsDelayed, IsMandatory bool
 
 	Unproved    UnprovedRoute // must be checked before the publish is answered
 	Unrefreshed bool          // the wait for the topology has failed, so no answer may promise the publish
@@ -168,10 +170,16 @@ func (v *Verifier) routeAgain(in *Publish, more []string, properties amqp.RawPro
 // routeByHeaders computes a route for this one message, if its exchange and key alone don't decide. That is so if the
 // route depends on the message (Route.Varies), or if the message has further keys in CC or BCC, or a Finder.
 func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.RawProperties) (err error) {
-	if !in.Route.Varies && len(more) == 0 && in.Finder == nil {
+	find := in.Finder
+	if find == nil && in.IsDelayed {
+		if find, err = v.Router.finderOfDelayed(in, len(more) > 0); err != nil {
+			return err
+		}
+	}
+	if !in.Route.Varies && len(more) == 0 && find == nil {
 		return nil
 	}
-	in.Route, err = v.Router.ofMessage(in.Route, more, properties, &in.Options, in.Finder)
+	in.Route, err = v.Router.ofMessage(in.Route, more, properties, &in.Options, find)
 	if err == nil {
 		in.RouteBytes = in.Route.size()
 	}

@@ -84,7 +84,9 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	died := death{
 		queue: j.record.Name, exchange: string(content.Exchange), reason: reasonOf(j.Cause), key: string(content.RoutingKey), at: w.config.Now(),
 	}
-	died.applyTo(&p, keyed)
+	if !j.record.IsDelayQueue() { // Its messages are only due, and go on unchanged.
+		died.applyTo(&p, keyed)
+	}
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	d.passed = nil
 	queues, ifNone, registered := w.route(j, exchange, topology.Message{
@@ -240,6 +242,9 @@ func (w *Worker) route(j *Job, exchange string, m topology.Message) (queues []*t
 	var err error
 	w.config.View(func(s *topology.State) {
 		queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
+		if j.record.IsDelayQueue() {
+			queues = s.DueQueues(j.record.Vhost, exchange, queues)
+		}
 		registered = s.QueueByID(j.Queue) != nil
 	})
 	if err != nil {

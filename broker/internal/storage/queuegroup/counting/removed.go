@@ -12,16 +12,14 @@ import (
 // dead message by its fate: the message was dead-lettered, or it was discarded for a cause such as a missing route.
 //
 // A recent-history exchange stores its messages in a hidden queue. The messages that such a queue drops don't count.
+// Neither do those that leave an exchange's delay queue when they are due, unless no queue takes them.
 
 // countRemoved counts the messages that an entry has removed or turned away.
 func (rec *Recorder) countRemoved(fx *queue.Effects) {
 	for _, r := range fx.Removed {
-		if r.Why == figures.OverLengthLimit {
-			if record := rec.replica.Record(r.Queue); record != nil && record.IsHistory() {
-				continue
-			}
+		if !rec.isRoutine(r) {
+			rec.addRemoved(r)
 		}
-		rec.addRemoved(r)
 	}
 	for _, q := range fx.Deduplicated {
 		rec.addRemoved(queue.Removed{Queue: q, Why: figures.Duplicate, N: 1})
@@ -31,6 +29,15 @@ func (rec *Recorder) countRemoved(fx *queue.Effects) {
 	for _, acked := range fx.DependentAcks {
 		rec.TrafficOf(acked.Queue).Acked += entry.Count(acked.Ranges)
 	}
+}
+
+// isRoutine reports whether messages have left an exchange's hidden queue in the way for which that queue exists.
+func (rec *Recorder) isRoutine(r queue.Removed) bool {
+	if r.Why != figures.OverLengthLimit && r.Why != figures.Expired {
+		return false
+	}
+	record := rec.replica.Record(r.Queue)
+	return record != nil && (record.IsDelayQueue() || (record.IsHistory() && r.Why == figures.OverLengthLimit))
 }
 
 func (rec *Recorder) addRemoved(r queue.Removed) {
@@ -64,6 +71,9 @@ func (rec *Recorder) CountFates(record *topology.Queue, why queue.Cause, fates f
 		}
 		t.Discarded[cause] += n
 		counters.discarded[cause].Add(n)
+	}
+	if record.IsDelayQueue() {
+		return
 	}
 	t.DeadLettered += fates.DeadLettered
 	counters.deadLettered.Add(fates.DeadLettered)

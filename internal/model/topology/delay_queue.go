@@ -1,0 +1,117 @@
+package topology
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
+
+// A delayed message normally waits in its target queues. A late queue can't keep it: a stream has no delays, and a
+// temporary queue ends with its subscriber, who may return with a new one. So an exchange that was declared as delaying
+// keeps such a message in its delay queue, and routes it to the late queues when it is due.
+//
+// The delay queue is an ordinary durable queue, whose messages expire as soon as they are due. The dead-letter worker
+// then passes them on, once and in order. Like a history queue, it is hidden, and ends with its exchange. The first
+// publish that needs it declares it.
+const (
+	delayPrefix = "amq.delayed." // Clients can't declare names that begin with "amq.".
+	// The dead-letter exchange of a delay queue is its own exchange.
+	delaysForArgument = "x-dead-letter-exchange"
+)
+
+// IsDelayQueue reports whether q is the delay queue of an exchange.
+func (q *Queue) IsDelayQueue() bool { return strings.HasPrefix(q.Name, delayPrefix) }
+
+// IsLate reports whether a delaying exchange routes to q only when a message is due.
+func (q *Queue) IsLate() bool { return q.IsStream() || q.Exclusive || q.AutoDelete }
+
+// delayQueueName returns "" for an exchange that has no delay queue. An exchange that keeps a history or drops
+// duplicates has none, because it must see a message only once.
+func delayQueueName(e *Exchange) string {
+	if !e.Delays() || e.EffectiveKind() == RecentHistoryKind || deduplicationOf(e) != nil {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(e.Name)) // The prefix and the exchange's name together might exceed 255 bytes.
+	return delayPrefix + hex.EncodeToString(sum[:16])
+}
+
+// delayingExchange returns nil unless the exchange may have a delay queue.
+func (s *State) delayingExchange(vhost, name string) *exchange {
+	v := s.vhosts[vhost]
+	if v == nil || s.formatLevel < DelayQueueLevel {
+		return nil
+	}
+	if x := v.exchanges[name]; x != nil && x.delayQueue != "" {
+		return x
+	}
+	return nil
+}
+
+// DelayQueue returns an exchange's delay queue, or nil if it has none now.
+func (s *State) DelayQueue(vhost, exchange string) *Queue {
+	x := s.delayingExchange(vhost, exchange)
+	if x == nil {
+		return nil
+	}
+	return s.vhosts[vhost].queues[x.delayQueue]
+}
+
+// CutDelayQueue returns the exchange if an operator means its delay queue by a name: the prefix, and then the exchange.
+func CutDelayQueue(name string) (exchange string, found bool) {
+	return strings.CutPrefix(name, delayPrefix)
+}
+
+// MissingDelayQueue returns the declaration of an exchange's delay queue, or nil if the exchange has it or needs none.
+func (s *State) MissingDelayQueue(vhost, exchange string) *Queue {
+	x := s.delayingExchange(vhost, exchange)
+	if x == nil || s.DelayQueue(vhost, exchange) != nil {
+		return nil
+	}
+	return &Queue{
+		Vhost: vhost, Name: x.delayQueue, Durable: true, Type: QueueType(nil),
+		Arguments: amqp.Table{delaysForArgument: exchange, "x-message-ttl": int64(0)},
+	}
+}
+
+// checkDelayQueueOwner returns NoExchange for a delay queue whose exchange was deleted meanwhile.
+func (h *vhost) checkDelayQueueOwner(q *Queue) OpResult {
+	name, _ := q.Arguments[delaysForArgument].(string)
+	if x := h.exchanges[name]; q.IsDelayQueue() && (x == nil || x.delayQueue != q.Name) {
+		return OpResult{Code: NoExchange, Name: name}
+	}
+	return OpResult{}
+}
+
+// choosesOne reports whether x routes each message along one binding. A second routing may choose another one.
+func (x *exchange) choosesOne() bool { return x.kind >= consistentHash }
+
+// RouteDelayed is RouteMessage for a message with a delay. The delay queue takes the place of the late queues. It also
+// takes a message that reaches no queue, because its subscriber may be reconnecting.
+func (s *State) RouteDelayed(vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
+	queues, varies, err = s.RouteMessage(vhost, name, m, dst)
+	held := s.DelayQueue(vhost, string(name))
+	if err != nil || held == nil {
+		return queues, varies, err
+	}
+	found := queues[len(dst):]
+	hasLate := slices.ContainsFunc(found, (*Queue).IsLate)
+	hasOthers := slices.ContainsFunc(found, isEarly)
+	if hasOthers && (!hasLate || s.delayingExchange(vhost, string(name)).choosesOne()) {
+		return queues, varies, nil
+	}
+	kept := len(dst) + len(slices.DeleteFunc(found, (*Queue).IsLate))
+	return append(queues[:kept], held), varies, nil
+}
+
+func isEarly(q *Queue) bool { return !q.IsLate() }
+
+// DueQueues narrows the route of a message from an exchange's delay queue to the queues that don't have it yet.
+func (s *State) DueQueues(vhost, exchange string, route []*Queue) []*Queue {
+	if x := s.delayingExchange(vhost, exchange); x != nil && x.choosesOne() { // RouteDelayed has given it to no other.
+		return route
+	}
+	return slices.DeleteFunc(route, isEarly)
+}
