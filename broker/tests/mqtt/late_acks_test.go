@@ -43,6 +43,7 @@ func testLatePubAckOfARetainedMessage(c *cluster, version uint64, id string) {
 	p.Publish("qos=1 payload=unprocessed topic=" + id)
 
 	s = c.at(2).dial(version).Connect(persistent+id, "present=1")
+	s.Receive("retain=1 payload=kept")
 	s.Expect("PUBLISH payload=unprocessed")
 	s.Send("PUBACK id=" + slow)
 	s.Disconnect()

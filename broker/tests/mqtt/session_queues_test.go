@@ -58,7 +58,7 @@ func TestAQueueExpiresWithoutASessionOrByAPolicy(t *testing.T) {
 func TestEndingASessionNeedsTheRightsOnItsSharedQueues(t *testing.T) {
 	b := start(t)
 	const ownQueues = "qos[01]$"
-	bt.AddUser(t, b.Broker, ownQueues, ownQueues, ownQueues)
+	bt.AddUser(t, b.Broker, ownQueues, ownQueues, ownQueues+"|^amq.topic$")
 	b.connect(persistent + "c").Subscribe(sharedJobs + ":1").Disconnect()
 	b.clean().Publish("qos=1 topic=jobs payload=1")
 	for _, fields := range []string{"clean=1", "clean=0", "session-expiry=1"} {
@@ -68,7 +68,7 @@ func TestEndingASessionNeedsTheRightsOnItsSharedQueues(t *testing.T) {
 	b.expectOnly(s, "jobs", "1")
 	s.Disconnect()
 
-	b.put("permissions/%2f/u", `{"configure":"-shared$","write":"","read":"-shared$"}`)
+	b.put("permissions/%2f/u", `{"configure":"-shared$","write":"","read":"-shared$|^amq.topic$"}`)
 	b.connect(asUser+"clean=1 client=c", "present=0")
 	b.awaitQueues("-shared", 0)
 }

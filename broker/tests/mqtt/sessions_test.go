@@ -311,14 +311,46 @@ func TestAFinishedExchangeEndsWithItsConnection(t *testing.T) {
 	b.connect(persistent+"c", "present=1").Sync()
 }
 
-// No queue holds a retained message, so its PUBLISH can't be repeated. The client may hold it until PUBREL.
+// No queue holds a retained message, so it comes again as a new one. The client may hold the first until PUBREL.
 func TestARetainedMessageOfQoS2IsReleasedAfterAReconnect(t *testing.T) {
 	b := start(t)
 	b.clean().Publish("topic=t qos=2 retain=1 payload=kept")
 	s := b.connect(persistent + "c").Subscribe("t:2")
 	id := s.Expect("PUBLISH retain=1 qos=2").Get("id")
 	s.Socket.Close()
-	b.connect(persistent+"c", "present=1").Expect("PUBREL id=" + id)
+	s = b.connect(persistent+"c", "present=1")
+	s.Expect("PUBLISH retain=1 qos=2 payload=kept")
+	s.Expect("PUBREL id=" + id)
+}
+
+func TestARetainedMessageComesAgainUntilItIsAcknowledged(t *testing.T) {
+	c := startCluster(t)
+	c.at(1).clean().Publish("topic=t qos=1 retain=1 payload=kept")
+	s := c.at(1).connect(persistent + "c").Subscribe("t:1")
+	s.Expect("PUBLISH retain=1")
+	s.Socket.Close()
+	s = c.at(2).connect(persistent+"c", "present=1")
+	s.Receive("retain=1 payload=kept")
+	s.Disconnect()
+	c.at(3).expectOnly(c.at(3).connect(persistent+"c", "present=1"), "t", "")
+}
+
+func TestASessionLastsAsLongAsItsClientAsks(t *testing.T) {
+	b := start(t)
+	b.connect("client=c session-expiry=31536000", "!session-expiry")
+}
+
+func TestEndingAnotherUsersSessionNeedsTheRightsToItsSubscriptions(t *testing.T) {
+	b := start(t)
+	b.restrict("ann", ownTopics)
+	b.restrict("bob", ownTopics)
+	ann := b.connect(persistent + "phone user=ann password=u").Subscribe("u/ann/#:1")
+	for _, fields := range []string{"clean=1 client=phone", persistent + "phone"} {
+		b.expectRefusal(5, fields+" user=bob password=u", "0x87")
+	}
+	b.expectOnly(ann, "u/ann/x", "")
+	b.restrict("ann", "^$")
+	b.connect("clean=1 client=phone user=ann password=u")
 }
 
 func TestExpirySparesAMessageThatIsHalfDelivered(t *testing.T) {

@@ -75,7 +75,7 @@ func readMQTT(r *setting.Reader, anonymous Login) MQTT {
 		Password:         r.Checked("mqtt.default_pass", anonymous.Password, nil),
 		Vhost:            r.Checked("mqtt.vhost", "/", checkName),
 		Exchange:         r.Checked("mqtt.exchange", "amq.topic", checkName),
-		MaxExpiry:        number(r, "mqtt.max_session_expiry_interval_seconds", 86400, 0, math.MaxUint32),
+		MaxExpiry:        number(r, "mqtt.max_session_expiry_interval_seconds", math.MaxUint32, 0, math.MaxUint32),
 		Prefetch:         number(r, "mqtt.prefetch", 10, 1, 1000),
 		MaxAliases:       number(r, "mqtt.topic_alias_maximum", 16, 0, math.MaxUint16),
 		MaxPacket:        number(r, "mqtt.max_packet_size_authenticated", 0, 1, math.MaxUint32),

@@ -117,6 +117,7 @@ import (
 //	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
 //	    the keys of retained messages whose topics have dots (State.RetainedForm)
 //	    the delay queues of exchanges (delay_queue.go)
+//	    the note in an MQTT subscription that it owes retained messages
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -168,6 +169,9 @@ const RetainedDotsLevel = 8
 
 // DelayQueueLevel is the format level from which an exchange may have a delay queue.
 const DelayQueueLevel = 8
+
+// OwedRetainedLevel is the format level from which an MQTT subscription notes that it owes retained messages.
+const OwedRetainedLevel = 8
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

@@ -97,7 +97,8 @@ func (ch *channel) consume(ctx context.Context, queue string) error {
 
 // declare declares a missing queue. Normally the steward deletes the queue when its session expires. The queue's
 // x-expires is only a fallback for a queue that is left over: it applies only while no session has the queue. So its
-// value ignores this session's expiry, and is a little more than the longest expiry that any session may have.
+// value ignores this session's expiry, and is a little more than the longest expiry that any session may have. If
+// sessions last for ever, it is a day.
 func (ch *channel) declare(ctx context.Context, name string) error {
 	c := ch.conn
 	exists := false
@@ -106,11 +107,13 @@ func (ch *channel) declare(ctx context.Context, name string) error {
 		return nil
 	}
 	q := declare.QueueSpec{Name: name, Durable: true, SkipCounts: true}
-	// Both constants are in seconds. Ten years is the broker's limit for x-expires.
-	const margin, tenYears = 60, 315_360_000
+	// The constants are in seconds. Ten years is the broker's limit for x-expires.
+	const margin, day, tenYears = 60, 86_400, 315_360_000
 	seconds := int64(c.server.MaxExpiry) + margin
-	allSessionsExpire := c.server.MaxExpiry != math.MaxUint32
-	if allSessionsExpire && seconds < tenYears {
+	if c.server.MaxExpiry == math.MaxUint32 {
+		seconds = day + margin
+	}
+	if seconds < tenYears {
 		q.Arguments = amqp.Table{"x-expires": 1000 * seconds}
 	}
 	return ch.finish(ch.Declarer.DeclareQueue(ctx, q, func(declare.QueueInfo) {}))

@@ -58,6 +58,7 @@ type claimant interface {
 	BlockState() messaging.BlockState
 	Access() *access.Checker
 	hasGivenUp() bool
+	mayInherit(*mqttstate.Session) error
 }
 
 // claimCheck decides when and whether one CONNECT may replace its session's holder.
@@ -135,6 +136,21 @@ func findPredecessor(t *topology.State, vhost, client string) (predecessor, erro
 func (c *claimCheck) mayTake(old *predecessor) error {
 	for _, q := range append(old.own, old.shared...) {
 		if err := c.claimant.Access().May(q.Name, users.Configure, users.Read); err != nil {
+			return err
+		}
+	}
+	return c.claimant.mayInherit(&old.Session)
+}
+
+// mayInherit checks the rights on the subscriptions of another user's session. Anyone can choose its client id, and
+// could otherwise end it, or delete its messages. The session's own user must be able to start clean after it has lost
+// a right.
+func (c *connection) mayInherit(old *mqttstate.Session) error {
+	if old.Login.User == "" || old.Login.User == c.login().User { // Release 0.4.0 stored no user.
+		return nil
+	}
+	for _, s := range parseSubscriptions(c, old.Subscriptions) {
+		if err := c.mayRead(s); err != nil {
 			return err
 		}
 	}

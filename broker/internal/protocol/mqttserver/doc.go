@@ -14,7 +14,8 @@
 //	PUBLISH from a client, and its answer    publish.go, answers.go, ticket.go, open_tickets.go
 //	its packet id at QoS 2, its alias        inbound.go, topic_aliases.go
 //	the routing keys of topics with dots     key_form.go, dots.go
-//	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, subscription.go, channel.go, topic.go, retained.go
+//	SUBSCRIBE, UNSUBSCRIBE                   subscribe.go, subscription.go, channel.go, topic.go
+//	the retained messages of a subscription  retained.go, retained_owed.go
 //	PUBLISH to a client                      sender.go, pump.go, outgoing.go, packet_id.go
 //	the client's answer to that              flights.go, chores.go, orphans.go, flights_saved.go
 //	a connection that was replaced           fence.go, alarm.go
@@ -65,7 +66,7 @@
 //	envelope        0 (1 byte) | QoS | flags (1 byte): retain, expires | uid | origin | lifetime | born | topic | properties
 //	message         envelope | payload; a retained message, and the last part of a will
 //	will            0 (1 byte) | user | exchange | message; the first two only from format level 5 on, and optional
-//	subscriptions   { filter | options | identifier }…
+//	subscriptions   { filter | options | identifier, with owesRetainedBit from format level 8 on }…
 //	flights         producer | last sequence | count | { id | sequence }… | { id | uid | step }…
 //
 // A message in a queue has its envelope in the header x-mqtt, unless its routing key and its AMQP properties

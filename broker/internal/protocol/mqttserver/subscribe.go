@@ -82,6 +82,9 @@ func (c *connection) subscribe(ctx context.Context, id uint16, list []mqtt.Subsc
 	if err != nil {
 		return err
 	}
+	if err := c.commit(ctx); err != nil { // It has work only if the session now owes retained messages.
+		return err
+	}
 	c.send(func(dst []byte) []byte { return mqtt.AppendResults(dst, c.version, mqtt.KindSubAck, id, results) })
 	c.divideSharedIDs()
 	c.sender.resume(retained)
@@ -125,6 +128,7 @@ func (r *subscribeRequest) retainedMessages() (retained []outgoing, err error) {
 	for _, s := range r.wantRetained {
 		before := len(retained)
 		retained = r.conn.appendRetained(retained, s)
+		r.conn.noteOwed(s, retained[before:])
 		size += sizeOf(retained[before:])
 		if size > maxRetainedWaiting {
 			return nil, errManyRetained

@@ -110,9 +110,10 @@ func TestAReplacedConnectionRetainsNothing(t *testing.T) {
 // goneClient is a claimant that has hung up.
 type goneClient struct{ claimant }
 
-func (goneClient) WaitFor(f func())                 { f() }
-func (goneClient) BlockState() messaging.BlockState { return messaging.NoAlarm }
-func (goneClient) hasGivenUp() bool                 { return true }
+func (goneClient) WaitFor(f func())                    { f() }
+func (goneClient) BlockState() messaging.BlockState    { return messaging.NoAlarm }
+func (goneClient) mayInherit(*mqttstate.Session) error { return nil }
+func (goneClient) hasGivenUp() bool                    { return true }
 
 func TestAClientThatHasHungUpDisplacesNobody(t *testing.T) {
 	u := newTakeoverTest(t)

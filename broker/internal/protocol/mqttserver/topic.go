@@ -22,7 +22,7 @@ func (c *connection) filterOf(pattern string) string {
 	return strings.ReplaceAll(string(c.form.AppendTopic(nil, []byte(pattern))), "*", "+")
 }
 
-// subscription is one filter of a connection. It is immutable.
+// subscription is one filter of a connection. It is immutable, except for owesRetained, which the reader owns.
 type subscription struct {
 	mqtt.Subscription
 	conn     *connection
@@ -31,6 +31,7 @@ type subscription struct {
 	isShared bool
 	// hasKeySyntax says that the filter has a dot or a star, so its pattern may match the keys of other topics.
 	hasKeySyntax bool
+	owesRetained bool // the client has not acknowledged all its retained messages: see retained_owed.go
 }
 
 // newSubscription returns nil for a filter that MQTT forbids, or that is too long.
@@ -114,14 +115,23 @@ func (s *subscription) isLookalike(m *message) bool {
 	return s.conn.server.isExact() && !s.matches(string(m.topic))
 }
 
+// owesRetainedBit is stored in a subscription's identifier, which needs only 28 bits.
+const owesRetainedBit = 1 << 32
+
 func appendSubscription(dst []byte, s *subscription) []byte {
-	return binary.AppendUvarint(append(varint.AppendBytes(dst, s.Filter), byte(s.Options)), uint64(s.ID))
+	id := uint64(s.ID)
+	if s.owesRetained {
+		id |= owesRetainedBit
+	}
+	return binary.AppendUvarint(append(varint.AppendBytes(dst, s.Filter), byte(s.Options)), id)
 }
 
 // parseSubscriptions decodes a session's subscriptions.
 func parseSubscriptions(c *connection, b []byte) (list []*subscription) {
 	for r := varint.NewReader(b); r.Len() > 0 && !r.Failed(); {
-		if s := newSubscription(c, mqtt.Subscription{Filter: r.Text(), Options: mqtt.Options(r.Byte()), ID: uint32(r.Uvarint())}); s != nil {
+		filter, options, id := r.Text(), mqtt.Options(r.Byte()), r.Uvarint()
+		if s := newSubscription(c, mqtt.Subscription{Filter: filter, Options: options, ID: uint32(id)}); s != nil {
+			s.owesRetained = id&owesRetainedBit != 0
 			list = append(list, s)
 		}
 	}

@@ -21,7 +21,7 @@ var sessionScenes = []scene{
 }
 
 func persistentSession(v *visit) {
-	app := v.connect("client=@app session-expiry=999999", "present=0 session-expiry=86400").subscribe("@/x:1")
+	app := v.connect("client=@app session-expiry=999999", "present=0 !session-expiry").subscribe("@/x:1")
 	device := v.connect("client=@device clean=1")
 	device.publish("topic=@/x payload=first")
 	id := app.expect("PUBLISH payload=first").Get("id")
