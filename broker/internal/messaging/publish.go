@@ -67,9 +67,12 @@ func (p *Publisher) BeginPublish(exchange, key []byte, mandatory bool) error {
 // PropertiesPart.
 func (p *Publisher) SetRetained(retained bool) { p.incoming.retained = retained }
 
+// Finder finds the queues of one message by a protocol's own rules.
+type Finder = routing.Finder
+
 // SetFinder gives the begun publish other rules for finding its queues, unless f is nil. Such a route is not cached.
 // REQUIRES: the channel expects PropertiesPart.
-func (p *Publisher) SetFinder(f routing.Finder) { p.incoming.Finder = f }
+func (p *Publisher) SetFinder(f Finder) { p.incoming.Finder = f }
 
 // IsRouted reports whether a publish with this key can reach a queue, or returns the error of BeginPublish. The
 // result is also true if the route depends on more than the key, as with a federated exchange.

@@ -39,7 +39,7 @@ func delayQueueName(e *Exchange) string {
 }
 
 // delayingExchange returns nil unless the exchange may have a delay queue.
-func (s *State) delayingExchange(vhost, name string) *exchange {
+func delayingExchange(s *State, vhost, name string) *exchange {
 	v := s.vhosts[vhost]
 	if v == nil || s.formatLevel < DelayQueueLevel {
 		return nil
@@ -51,8 +51,8 @@ func (s *State) delayingExchange(vhost, name string) *exchange {
 }
 
 // DelayQueue returns an exchange's delay queue, or nil if it has none now.
-func (s *State) DelayQueue(vhost, exchange string) *Queue {
-	x := s.delayingExchange(vhost, exchange)
+func DelayQueue(s *State, vhost, exchange string) *Queue {
+	x := delayingExchange(s, vhost, exchange)
 	if x == nil {
 		return nil
 	}
@@ -65,9 +65,9 @@ func CutDelayQueue(name string) (exchange string, found bool) {
 }
 
 // MissingDelayQueue returns the declaration of an exchange's delay queue, or nil if the exchange has it or needs none.
-func (s *State) MissingDelayQueue(vhost, exchange string) *Queue {
-	x := s.delayingExchange(vhost, exchange)
-	if x == nil || s.DelayQueue(vhost, exchange) != nil {
+func MissingDelayQueue(s *State, vhost, exchange string) *Queue {
+	x := delayingExchange(s, vhost, exchange)
+	if x == nil || DelayQueue(s, vhost, exchange) != nil {
 		return nil
 	}
 	return &Queue{
@@ -88,18 +88,18 @@ func (h *vhost) checkDelayQueueOwner(q *Queue) OpResult {
 // choosesOne reports whether x routes each message along one binding. A second routing may choose another one.
 func (x *exchange) choosesOne() bool { return x.kind >= consistentHash }
 
-// RouteDelayed is RouteMessage for a message with a delay. The delay queue takes the place of the late queues. It also
+// RouteDelayed is State.RouteMessage for a message with a delay. The delay queue takes the place of the late queues. It also
 // takes a message that reaches no queue, because its subscriber may be reconnecting.
-func (s *State) RouteDelayed(vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
+func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
 	queues, varies, err = s.RouteMessage(vhost, name, m, dst)
-	held := s.DelayQueue(vhost, string(name))
+	held := DelayQueue(s, vhost, string(name))
 	if err != nil || held == nil {
 		return queues, varies, err
 	}
 	found := queues[len(dst):]
 	hasLate := slices.ContainsFunc(found, (*Queue).IsLate)
 	hasOthers := slices.ContainsFunc(found, isEarly)
-	if hasOthers && (!hasLate || s.delayingExchange(vhost, string(name)).choosesOne()) {
+	if hasOthers && (!hasLate || delayingExchange(s, vhost, string(name)).choosesOne()) {
 		return queues, varies, nil
 	}
 	kept := len(dst) + len(slices.DeleteFunc(found, (*Queue).IsLate))
@@ -109,8 +109,8 @@ func (s *State) RouteDelayed(vhost string, name []byte, m Message, dst []*Queue)
 func isEarly(q *Queue) bool { return !q.IsLate() }
 
 // DueQueues narrows the route of a message from an exchange's delay queue to the queues that don't have it yet.
-func (s *State) DueQueues(vhost, exchange string, route []*Queue) []*Queue {
-	if x := s.delayingExchange(vhost, exchange); x != nil && x.choosesOne() { // RouteDelayed has given it to no other.
+func DueQueues(s *State, vhost, exchange string, route []*Queue) []*Queue {
+	if x := delayingExchange(s, vhost, exchange); x != nil && x.choosesOne() { // RouteDelayed has given it to no other.
 		return route
 	}
 	return slices.DeleteFunc(route, isEarly)

@@ -115,7 +115,7 @@ import (
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
 //	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
-//	    the keys of retained messages whose topics have dots (State.RetainedForm)
+//	    the keys of retained messages whose topics have dots (MQTT.RetainedForm)
 //	    the delay queues of exchanges (delay_queue.go)
 //	    the note in an MQTT subscription that it owes retained messages
 const FormatLevel = 8
@@ -196,12 +196,10 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 	if o.level <= s.formatLevel {
 		return OpResult{Code: Exists}
 	}
-	formerForm := s.RetainedForm()
-	s.formatLevel = o.level
-	if form := s.RetainedForm(); form != formerForm {
-		s.mqtt.rekeyRetained(form)
-		fx.MQTTChanged = true
+	if s.formatLevel < RetainedDotsLevel && o.level >= RetainedDotsLevel {
+		s.mqtt.keepRetainedDots()
 	}
+	s.formatLevel = o.level
 	// The brokers watch this counter through LinksVersion. When it rises, they work out again which links must run.
 	s.linkDefinitions++
 	fx.QueuesConfigured = append(fx.QueuesConfigured, s.registry.All()...) // Some settings depend on the level.

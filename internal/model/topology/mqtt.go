@@ -18,7 +18,9 @@ import (
 type MQTT struct {
 	byVhost   map[string]*mqttstate.State // Invariant: it has an entry for each vhost, and no others.
 	topicKeys TopicKeys
-	vhosts    vhosts // only read, for the sessions' queues and bindings
+	// retainedFlags are added to the form for the keys of retained messages: LiteralDots from RetainedDotsLevel on.
+	retainedFlags mqttstate.KeyForm
+	vhosts        vhosts // only read, for the sessions' queues and bindings
 }
 
 // MQTT returns MQTT's part of the state.
@@ -60,7 +62,7 @@ func (o changeMQTT) apply(s *State, fx *Effects) OpResult {
 		return OpResult{Code: NoVhost, Name: o.vhost}
 	}
 	if o.retained != nil {
-		s.correctKey(o.retained)
+		s.mqtt.correctKey(o.retained)
 	}
 	if !o.change(d, fx) {
 		return OpResult{Code: InUse} // The op's condition does not hold.

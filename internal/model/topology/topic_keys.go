@@ -36,30 +36,24 @@ func (m *MQTT) TopicKeys() TopicKeys { return m.topicKeys }
 
 // RetainedForm returns the form of the keys under which retained messages are stored. No binding sees these keys, so
 // each topic can have its own.
-func (s *State) RetainedForm() mqttstate.KeyForm { return s.retainedFormFor(s.mqtt.topicKeys.Form) }
-
-func (s *State) retainedFormFor(form mqttstate.KeyForm) mqttstate.KeyForm {
-	if s.formatLevel >= RetainedDotsLevel {
-		return form | mqttstate.LiteralDots
-	}
-	return form
-}
+func (m *MQTT) RetainedForm() mqttstate.KeyForm { return m.topicKeys.Form | m.retainedFlags }
 
 // correctKey gives a retained message its key in RetainedForm. Its writer may have computed the key just before the
 // cluster reached RetainedDotsLevel.
-func (s *State) correctKey(m *mqttstate.Retained) {
-	topic := m.Topic()
-	if strings.Contains(topic, ".") && m.Key == s.mqtt.topicKeys.Form.Key(topic) {
-		m.Key = s.RetainedForm().Key(topic)
+func (m *MQTT) correctKey(r *mqttstate.Retained) {
+	topic := r.Topic()
+	if strings.Contains(topic, ".") && r.Key == m.topicKeys.Form.Key(topic) {
+		r.Key = m.RetainedForm().Key(topic)
 	}
 }
 
-// rekeyRetained gives all retained messages their keys in a form. REQUIRES: the form differs from the present one only
-// by having LiteralDots, so no key grows, and no two topics get the same one.
-func (m *MQTT) rekeyRetained(form mqttstate.KeyForm) {
+// keepRetainedDots gives each retained topic with a dot a key of its own. No key grows by that, and no two topics get
+// the same one, so there is no obstacle. O(retained messages).
+func (m *MQTT) keepRetainedDots() {
+	m.retainedFlags = mqttstate.LiteralDots
 	for _, state := range m.byVhost {
 		p := rekeying{state: state, retained: slices.Collect(state.Retained("#"))}
-		rekeyed, obstacle := form.Rekey(p.retained)
+		rekeyed, obstacle := m.RetainedForm().Rekey(p.retained)
 		if obstacle == "" {
 			p.rekeyed = rekeyed
 			p.rekeyRetained()
@@ -96,7 +90,7 @@ type setTopicKeys TopicKeys
 
 func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 	if o.Form != s.mqtt.topicKeys.Form {
-		plans, obstacle := s.mqtt.planRekeying(o.Form, s.retainedFormFor(o.Form))
+		plans, obstacle := s.mqtt.planRekeying(o.Form)
 		if obstacle != "" {
 			return OpResult{Code: Refused, Name: obstacle}
 		}
@@ -115,7 +109,7 @@ func (o setTopicKeys) apply(s *State, fx *Effects) OpResult {
 type rebindSessions struct{ now int64 }
 
 func (o rebindSessions) apply(s *State, fx *Effects) OpResult {
-	plans, obstacle := s.mqtt.planRekeying(s.mqtt.topicKeys.Form, s.RetainedForm())
+	plans, obstacle := s.mqtt.planRekeying(s.mqtt.topicKeys.Form)
 	if obstacle != "" {
 		return OpResult{Code: Refused, Name: obstacle}
 	}
@@ -139,12 +133,12 @@ type rekeying struct {
 // planRekeying computes the changes that bring each vhost to a form, without making them. If a topic or a filter
 // can't be converted, because its key would be too long or two retained topics would share a key, planRekeying
 // returns that topic or filter as the obstacle.
-func (m *MQTT) planRekeying(form, retainedForm mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
+func (m *MQTT) planRekeying(form mqttstate.KeyForm) (plans []*rekeying, obstacle string) {
 	for _, name := range slices.Sorted(maps.Keys(m.byVhost)) {
 		state := m.byVhost[name]
 		p := &rekeying{vhost: name, state: state, retained: slices.Collect(state.Retained("#"))}
 		p.sessions = base.Sorted(state.Sessions(), func(a, b *mqttstate.Session) int { return strings.Compare(a.Client, b.Client) })
-		p.rekeyed, obstacle = retainedForm.Rekey(p.retained)
+		p.rekeyed, obstacle = (form | m.retainedFlags).Rekey(p.retained)
 		for _, session := range p.sessions {
 			obstacle = cmp.Or(obstacle, p.planSession(m, session, form))
 		}

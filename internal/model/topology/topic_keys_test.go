@@ -23,7 +23,7 @@ func TestACheckpointHasTheTopicKeys(t *testing.T) {
 func TestRetainedMessagesWithDotsGetKeysOfTheirOwnWithTheFormatLevel(t *testing.T) {
 	s := empty()
 	apply := func(code opCode, ops []byte) {
-		s.carryOut(parseMQTTOp(code, varint.NewReader(ops[1:])), new(Effects))
+		s.carryOut(parseMQTTOp(code, new(varint.NewReader(ops[1:]))), new(Effects))
 	}
 	retain := func(topic string) { // as a broker does below RetainedDotsLevel
 		envelope := varint.AppendTexts(make([]byte, 7), topic, "")

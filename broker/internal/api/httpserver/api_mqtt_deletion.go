@@ -256,7 +256,7 @@ func retainedDeletions(state *topology.State, vhost string, targets []apitypes.M
 		if size >= maxDigested {
 			return ops, targets[i:]
 		}
-		key := state.RetainedForm().Key(t.Name)
+		key := state.MQTT().RetainedForm().Key(t.Name)
 		ops = topology.AppendDeleteRetained(ops, vhost, key, t.Version)
 		size += state.MQTT().Of(vhost).RetainedAt(key).Size()
 	}

@@ -43,7 +43,7 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 		return f
 	}
 	s.topology.View(func(state *topology.State) {
-		f.form = state.RetainedForm()
+		f.form = state.MQTT().RetainedForm()
 		f.snapshot = state.MQTT().Of(vhost).Matching(f.form, filter)
 	})
 	return f

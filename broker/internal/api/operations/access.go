@@ -48,7 +48,7 @@ func (a *queueAccess) readableDelays(ctx context.Context, user *login.Identity, 
 	if err := cmp.Or(a.broker.Serving(), checkRight(ctx, user, right)); err != nil {
 		return nil, err
 	}
-	a.broker.View(func(state *topology.State) { q = state.DelayQueue(vhost, exchange) })
+	a.broker.View(func(state *topology.State) { q = topology.DelayQueue(state, vhost, exchange) })
 	if q == nil {
 		return nil, apitypes.ErrNotFound
 	}

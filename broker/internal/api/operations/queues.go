@@ -146,7 +146,7 @@ func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer,
 	s.View(func(state *topology.State) {
 		record = state.Queue(vhost, name)
 		if exchange, isDelayQueue := topology.CutDelayQueue(name); isDelayQueue {
-			record = state.DelayQueue(vhost, exchange)
+			record = topology.DelayQueue(state, vhost, exchange)
 		}
 	})
 	if record == nil {

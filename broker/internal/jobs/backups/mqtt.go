@@ -48,7 +48,7 @@ func (s *Store) compareMQTTState(p *plan, r *backupfile.Reader, selected topolog
 		if !hasMQTTState(selected, vhost) {
 			continue
 		}
-		rekeyed, obstacle := now.RetainedForm().Rekey(d.Retained)
+		rekeyed, obstacle := now.MQTT().RetainedForm().Rekey(d.Retained)
 		if obstacle != "" {
 			return apitypes.Refused("the retained message of the topic %q would have no routing key of its own: "+
 				"set mqtt.dots_separate_levels and mqtt.sparkplug as in the backup's cluster", obstacle)

@@ -3,7 +3,7 @@ package routing
 import "github.com/mirrormq/mirrormq/internal/model/topology"
 
 // finderOfDelayed returns the Finder for a publish with a delay, or nil if its usual route will do. It declares the
-// exchange's delay queue if that is missing: see topology.State.RouteDelayed.
+// exchange's delay queue if that is missing: see topology.RouteDelayed.
 func (rt *Router) finderOfDelayed(in *Publish, hasMoreKeys bool) (Finder, error) {
 	r := in.Route
 	mayNeedDelayQueue := r.Varies || hasMoreKeys || r.Fanout == 0 || r.hasLateQueue
@@ -11,7 +11,7 @@ func (rt *Router) finderOfDelayed(in *Publish, hasMoreKeys bool) (Finder, error)
 		return nil, nil
 	}
 	var missing *topology.Queue
-	rt.Broker.Metadata.View(func(s *topology.State) { missing = s.MissingDelayQueue(rt.Vhost, string(r.Exchange)) })
+	rt.Broker.Metadata.View(func(s *topology.State) { missing = topology.MissingDelayQueue(s, rt.Vhost, string(r.Exchange)) })
 	var err error
 	if missing != nil {
 		rt.Access.Reader.WaitFor(func() { err = rt.Broker.DeclareQueue(*missing) })
@@ -19,7 +19,7 @@ func (rt *Router) finderOfDelayed(in *Publish, hasMoreKeys bool) (Finder, error)
 	if in.IsMandatory {
 		return routeDelayedOrReturn, err
 	}
-	return (*topology.State).RouteDelayed, err
+	return topology.RouteDelayed, err
 }
 
 // routeDelayedOrReturn leaves a message that reaches no queue now unroutable, so that its publisher gets it back.
@@ -28,5 +28,5 @@ func routeDelayedOrReturn(s *topology.State, vhost string, exchange []byte, m to
 	if err != nil || len(queues) == len(dst) {
 		return queues, varies, err
 	}
-	return s.RouteDelayed(vhost, exchange, m, dst)
+	return topology.RouteDelayed(s, vhost, exchange, m, dst)
 }

@@ -9,7 +9,6 @@ import (
 	"net"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -68,7 +67,7 @@ func (c *Client) Close() {
 // For the last argument, see messaging.Publisher.SetRetained.
 //
 // Store returns ErrNotConfirmed if the message is in doubt, and wraps ErrRefused after a refusal.
-func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool, find routing.Finder) error {
+func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool, find messaging.Finder) error {
 	var outcome error = ErrNotConfirmed
 	_ = c.do(nil, func() error { // Its error would only say that the connection has ended, before or after the outcome.
 		outcome = c.store(exchange, key, properties, body, retained, find)
@@ -77,7 +76,7 @@ func (c *Client) Store(exchange, key []byte, properties amqp.RawProperties, body
 	return outcome
 }
 
-func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool, find routing.Finder) error {
+func (c *Client) store(exchange, key []byte, properties amqp.RawProperties, body []byte, retained bool, find messaging.Finder) error {
 	err := c.channel.Publisher.BeginPublish(exchange, key, false)
 	if err == nil {
 		c.channel.Publisher.SetRetained(retained)

@@ -33,7 +33,7 @@ type predecessor struct {
 // the session as it was right after the change of its holder. It tries again if another holder takes the session
 // first. The parameter "mine" holds the login and the will of this CONNECT.
 func (c *connection) claim(ctx context.Context, mine mqttstate.Session, cleanStart bool) (held *mqttstate.Session, present bool, err error) {
-	check := claimCheck{claimant: c, store: c.server.Store, changed: &c.server.changed, vhost: c.vhost, client: c.client, began: time.Now()}
+	check := claimCheck{claimant: heir{c}, store: c.server.Store, changed: &c.server.changed, vhost: c.vhost, client: c.client, began: time.Now()}
 	for {
 		old, err := check.admit(ctx)
 		if err != nil {
@@ -142,15 +142,18 @@ func (c *claimCheck) mayTake(old *predecessor) error {
 	return c.claimant.mayInherit(&old.Session)
 }
 
+// heir is the claimant for a connection.
+type heir struct{ *connection }
+
 // mayInherit checks the rights on the subscriptions of another user's session. Anyone can choose its client id, and
 // could otherwise end it, or delete its messages. The session's own user must be able to start clean after it has lost
 // a right.
-func (c *connection) mayInherit(old *mqttstate.Session) error {
+func (c heir) mayInherit(old *mqttstate.Session) error {
 	if old.Login.User == "" || old.Login.User == c.login().User { // Release 0.4.0 stored no user.
 		return nil
 	}
-	for _, s := range parseSubscriptions(c, old.Subscriptions) {
-		if err := c.mayRead(s); err != nil {
+	for _, s := range parseSubscriptions(c.connection, old.Subscriptions) {
+		if err := s.mayRead(); err != nil {
 			return err
 		}
 	}

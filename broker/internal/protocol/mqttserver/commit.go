@@ -16,7 +16,7 @@ import (
 // A limit may refuse a packet's change. That packet and the later ones then leave the batch. The work goes on for the
 // earlier packets, and commit returns the refusal at the end.
 func (c *connection) commit(ctx context.Context) error {
-	c.settleOwed()
+	c.owed.settle()
 	b := c.batch
 	c.batch = batch{}
 	chores := c.sender.takeChores()

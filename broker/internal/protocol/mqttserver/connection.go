@@ -43,11 +43,11 @@ type connection struct {
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters; changed under the sender's mutex, for describe
 	hub           *hub
-	owesRetained  bool   // one of the subscriptions does
+	owed          owedRetained
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // the buffer of keyOf
 	aliases       topicAliases
-	spelled       spelledTopics
+	spelling      spelling
 	inbound       inbound
 	batch         batch
 	tickets       openTickets

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -18,8 +18,8 @@ import (
 //
 //	routing      a topic with a dot also reaches the filters with "+" for its level  finderFor
 //	sending      a filter gets an MQTT client's message only if it matches the topic  subscription.refusal
-//	retaining    each topic has a key of its own                                      topology.State.RetainedForm
-//	rights       no rule may take a dot for the end of a level                        checkSpelling
+//	retaining    each topic has a key of its own                                      topology.MQTT.RetainedForm
+//	rights       no rule may take a dot for the end of a level                        spelling.check
 //
 // The other way would be to give dots a spelling of their own in all keys, as the form LiteralDots does. But then the
 // bindings and the keys of existing AMQP programs would silently miss their messages.
@@ -28,7 +28,7 @@ import (
 func (s *Server) isExact() bool { return s.DotsSeparate == nil || !*s.DotsSeparate }
 
 // finderFor returns the rules for routing an MQTT client's message, or nil if its key says all.
-func (s *Server) finderFor(form mqttstate.KeyForm, topic []byte) routing.Finder {
+func (s *Server) finderFor(form mqttstate.KeyForm, topic []byte) messaging.Finder {
 	if !hasDot(topic) || !s.isExact() || form&mqttstate.LiteralDots != 0 {
 		return nil
 	}
@@ -41,7 +41,7 @@ type dottedTopic struct {
 	topic string
 }
 
-// find is a routing.Finder. It routes twice: once for the queues of MQTT, and once for all others.
+// find is a messaging.Finder. It routes twice: once for the queues of MQTT, and once for all others.
 func (d dottedTopic) find(s *topology.State, vhost string, exchange []byte, m topology.Message, dst []*topology.Queue) ([]*topology.Queue, bool, error) {
 	forMQTT := m
 	forMQTT.More = d.form.Spellings(d.topic)[1:]
@@ -89,10 +89,21 @@ func (d dottedTopic) misleads(s *topology.State, x *topology.Exchange, user stri
 	return allows(d.form.Key(d.topic)) && d.form.Misleads(d.topic, allows)
 }
 
-// checkSpelling refuses a topic or a filter whose key the user's rights allow only because it looks like another
+// maxSpelled bounds the topics that a connection remembers as checked.
+const maxSpelled = 32
+
+// spelling makes the check of a connection's topics that follows the check of their keys. The reader owns it.
+type spelling struct {
+	conn *connection
+	// passed holds the topics that the client may publish to, while the versions of the rights stay the same.
+	passed   map[string]bool
+	versions [2]uint64 // of the topology's rights, and of the login's
+}
+
+// check refuses a topic or a filter whose key the user's rights allow only because it looks like another
 // topic's. REQUIRES: they allow the key.
-func (c *connection) checkSpelling(action users.Action, topic string) error {
-	a := c.Access()
+func (p *spelling) check(action users.Action, topic string) error {
+	c, a := p.conn, p.conn.Access()
 	if !c.server.isExact() || !mqttstate.MayMislead(topic, a.User, c.client) {
 		return nil
 	}
@@ -118,39 +129,32 @@ func refusedSpelling(topic, user string) *amqp.Error {
 		OfKind(amqp.KindNoPermission)
 }
 
-// maxSpelled bounds the topics that a connection remembers as checked.
-const maxSpelled = 32
-
-// spelledTopics holds the topics that have passed checkSpelling for publishing, while the user's rights stay the same.
-type spelledTopics struct {
-	versions [2]uint64 // of the topology's rights, and of the login's
-	topics   map[string]bool
-}
-
-// checkPublishedSpelling is checkSpelling for a publish. It asks nothing for a topic that the client has just used.
-func (c *connection) checkPublishedSpelling(topic []byte) error {
+// checkPublished is check for a publish. It asks nothing for a topic that the client has just used.
+func (p *spelling) checkPublished(topic []byte) error {
+	c := p.conn
 	if !hasDot(topic) && !mqttstate.MayMislead("", c.Access().User, c.client) {
 		return nil
 	}
 	versions := [2]uint64{1: c.Access().Version()}
 	c.server.Store.View(func(s *topology.State) { versions[0] = s.AccessVersion() })
-	if c.spelled.versions == versions && c.spelled.topics[string(topic)] {
+	if p.versions == versions && p.passed[string(topic)] {
 		return nil
 	}
-	if c.spelled.versions != versions || len(c.spelled.topics) == maxSpelled {
-		c.spelled = spelledTopics{versions: versions}
+	if p.versions != versions || len(p.passed) == maxSpelled {
+		p.passed, p.versions = nil, versions
 	}
-	if err := c.checkSpelling(users.Write, string(topic)); err != nil {
+	if err := p.check(users.Write, string(topic)); err != nil {
 		return err
 	}
-	base.Put(&c.spelled.topics, string(topic), true)
+	base.Put(&p.passed, string(topic), true)
 	return nil
 }
 
-// mayRead returns an error unless the user may subscribe to a filter. It checks no queue.
-func (c *connection) mayRead(s *subscription) error {
+// mayRead returns an error unless the user may subscribe to the filter. It checks no queue.
+func (s *subscription) mayRead() error {
+	c := s.conn
 	if err := c.Access().MayBind(c.server.Exchange, s.key); err != nil {
 		return err
 	}
-	return c.checkSpelling(users.Read, s.topics)
+	return c.spelling.check(users.Read, s.topics)
 }

@@ -29,7 +29,7 @@ func (s *Server) topicKeys() (k topology.TopicKeys) {
 }
 
 func (s *Server) retainedForm() (form mqttstate.KeyForm) {
-	s.Store.View(func(t *topology.State) { form = t.RetainedForm() })
+	s.Store.View(func(t *topology.State) { form = t.MQTT().RetainedForm() })
 	return form
 }
 

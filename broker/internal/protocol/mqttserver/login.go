@@ -212,7 +212,7 @@ func (c *connection) accept(ctx context.Context, p *mqtt.Connect) error {
 		c.accepted.Store(true)
 		return mqtt.AppendConnAck(dst, c.version, present, mqtt.Success, properties)
 	})
-	c.sender.resume(c.owedRetained()) // The sender begins paused, so that no message precedes CONNACK.
+	c.sender.resume(c.owed.messages()) // The sender begins paused, so that no message precedes CONNACK.
 	return nil
 }
 

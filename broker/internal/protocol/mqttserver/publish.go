@@ -202,18 +202,18 @@ func (c *connection) check(m *message) (routed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return routed || c.reachesAWildcard(m.topic), c.checkPublishedSpelling(m.topic)
+	return routed || c.server.reachesAWildcard(c.vhost, c.form, m.topic), c.spelling.checkPublished(m.topic)
 }
 
 // reachesAWildcard reports whether a topic reaches a queue although its key matches no binding.
-func (c *connection) reachesAWildcard(topic []byte) bool {
-	find := c.server.finderFor(c.form, topic)
+func (s *Server) reachesAWildcard(vhost string, form mqttstate.KeyForm, topic []byte) bool {
+	find := s.finderFor(form, topic)
 	if find == nil {
 		return false
 	}
 	var queues []*topology.Queue
-	c.server.Store.View(func(t *topology.State) {
-		queues, _, _ = find(t, c.vhost, c.server.exchange, topology.Message{Key: c.keyOf(topic)}, nil)
+	s.Store.View(func(t *topology.State) {
+		queues, _, _ = find(t, vhost, s.exchange, topology.Message{Key: form.AppendKey(nil, topic)}, nil)
 	})
 	return len(queues) > 0
 }

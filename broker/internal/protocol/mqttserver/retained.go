@@ -36,7 +36,9 @@ type retainedList struct {
 // appendRetained appends the messages that are retained for a subscription now.
 func (c *connection) appendRetained(list []outgoing, s *subscription) []outgoing {
 	var snapshot iter.Seq[*mqttstate.Retained]
-	c.server.Store.View(func(t *topology.State) { snapshot = t.MQTT().Of(c.vhost).Retained(t.RetainedForm().Key(s.topics)) })
+	c.server.Store.View(func(t *topology.State) {
+		snapshot = t.MQTT().Of(c.vhost).Retained(t.MQTT().RetainedForm().Key(s.topics))
+	})
 	counted := 0
 	for range snapshot {
 		counted++

@@ -13,35 +13,44 @@ import (
 // subscription owes retained messages of QoS 1 or 2, until the client has acknowledged all. The next connection sends
 // them again, as another SUBSCRIBE would.
 
-// noteOwed marks a subscription if the client must acknowledge one of its retained messages. The next commit saves that.
-func (c *connection) noteOwed(s *subscription, retained []outgoing) {
+// owedRetained keeps those notes for one connection. The reader owns it.
+type owedRetained struct {
+	conn  *connection
+	isAny bool // one of the subscriptions owes retained messages
+}
+
+// note marks a subscription if the client must acknowledge one of its retained messages. The next commit saves that.
+func (r *owedRetained) note(s *subscription, retained []outgoing) {
+	c := r.conn
 	if !c.persistent || !slices.ContainsFunc(retained, func(o outgoing) bool { return o.qos > 0 }) {
 		return
 	}
 	c.server.Store.View(func(t *topology.State) { s.owesRetained = t.FormatLevel() >= topology.OwedRetainedLevel })
 	if s.owesRetained {
-		c.owesRetained = true
+		r.isAny = true
 		c.batch.parts |= mqttstate.SubscriptionsPart
 	}
 }
 
-// owedRetained returns the retained messages that a resumed session owes its client.
-func (c *connection) owedRetained() (retained []outgoing) {
+// messages returns the retained messages that a resumed session owes its client.
+func (r *owedRetained) messages() (retained []outgoing) {
+	c := r.conn
 	for _, s := range base.InKeyOrder(c.subscriptions) {
 		if s.owesRetained {
-			c.owesRetained = true
+			r.isAny = true
 			retained = c.appendRetained(retained, s)
 		}
 	}
 	return retained
 }
 
-// settleOwed removes the marks once the client has all retained messages. The next commit saves that.
-func (c *connection) settleOwed() {
-	if !c.owesRetained || c.sender.hasRetained() {
+// settle removes the marks once the client has all retained messages. The next commit saves that.
+func (r *owedRetained) settle() {
+	c := r.conn
+	if !r.isAny || c.sender.hasRetained() {
 		return
 	}
-	c.owesRetained = false
+	r.isAny = false
 	for _, s := range c.subscriptions {
 		s.owesRetained = false
 	}

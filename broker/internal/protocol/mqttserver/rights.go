@@ -35,7 +35,7 @@ func (c *connection) checkSubscriptions() error {
 			why = c.Access().RevokedBinding(c.server.Exchange, s.key)
 		}
 		if why == nil {
-			why = c.revokedSpelling(s)
+			why = s.revokedSpelling()
 		}
 		if why != nil {
 			return mqtt.Errorf(mqtt.NotAuthorized, "the session's subscription to %.200q is no longer allowed: %s", s.Filter, why.Reason())
@@ -44,9 +44,9 @@ func (c *connection) checkSubscriptions() error {
 	return nil
 }
 
-// revokedSpelling is checkSpelling for an existing subscription, which an unavailable backend must not end.
-func (c *connection) revokedSpelling(s *subscription) *amqp.Error {
-	refusal, isRefused := errors.AsType[*amqp.Error](c.checkSpelling(users.Read, s.topics))
+// revokedSpelling is spelling.check for an existing subscription, which an unavailable backend must not end.
+func (s *subscription) revokedSpelling() *amqp.Error {
+	refusal, isRefused := errors.AsType[*amqp.Error](s.conn.spelling.check(users.Read, s.topics))
 	if !isRefused || refusal.Temporary {
 		return nil
 	}

@@ -94,6 +94,7 @@ type listener struct {
 
 func (l listener) ServeConn(ctx context.Context, socket net.Conn) {
 	c := &connection{server: l.server, pauses: l.server.Pause.Epoch()}
+	c.spelling.conn, c.owed.conn = c, c
 	c.serve(ctx, socket, l.web)
 }
 

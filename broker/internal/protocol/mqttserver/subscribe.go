@@ -128,7 +128,7 @@ func (r *subscribeRequest) retainedMessages() (retained []outgoing, err error) {
 	for _, s := range r.wantRetained {
 		before := len(retained)
 		retained = r.conn.appendRetained(retained, s)
-		r.conn.noteOwed(s, retained[before:])
+		r.conn.owed.note(s, retained[before:])
 		size += sizeOf(retained[before:])
 		if size > maxRetainedWaiting {
 			return nil, errManyRetained

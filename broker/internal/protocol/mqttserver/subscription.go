@@ -28,7 +28,7 @@ func (s *subscription) start(ctx context.Context, old *subscription) (err error)
 	if err := c.Access().May(s.queue(), users.Configure, users.Write, users.Read); err != nil {
 		return err
 	}
-	if err := c.mayRead(s); err != nil {
+	if err := s.mayRead(); err != nil {
 		return err
 	}
 	c.list(s)

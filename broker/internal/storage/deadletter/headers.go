@@ -33,6 +33,14 @@ type death struct {
 	key      string // the routing key
 	reason   Reason
 	at       time.Time
+	isDue    bool // the message leaves an exchange's delay queue, and goes on unchanged
+}
+
+func deathOf(j *Job, content *entry.Content, now time.Time) death {
+	return death{
+		queue: j.record.Name, exchange: string(content.Exchange), reason: reasonOf(j.Cause), key: string(content.RoutingKey), at: now,
+		isDue: j.record.IsDelayQueue(),
+	}
 }
 
 // applyTo turns a message's properties into its dead letter's properties. rekeyed is true if the
@@ -41,6 +49,9 @@ type death struct {
 // As in RabbitMQ, the expiration moves into x-death, so that the dead letter does not expire in its
 // new queue.
 func (d *death) applyTo(p *amqp.Properties, rekeyed bool) {
+	if d.isDue {
+		return
+	}
 	if p.Headers == nil {
 		p.Headers = amqp.Table{}
 	}

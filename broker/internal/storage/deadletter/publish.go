@@ -81,12 +81,8 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 		return nil, err
 	}
 	keys, bcc := keysOfDeadLetter(key, keyed, &content, p.Headers)
-	died := death{
-		queue: j.record.Name, exchange: string(content.Exchange), reason: reasonOf(j.Cause), key: string(content.RoutingKey), at: w.config.Now(),
-	}
-	if !j.record.IsDelayQueue() { // Its messages are only due, and go on unchanged.
-		died.applyTo(&p, keyed)
-	}
+	died := deathOf(j, &content, w.config.Now())
+	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	d.passed = nil
 	queues, ifNone, registered := w.route(j, exchange, topology.Message{
@@ -243,7 +239,7 @@ func (w *Worker) route(j *Job, exchange string, m topology.Message) (queues []*t
 	w.config.View(func(s *topology.State) {
 		queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
 		if j.record.IsDelayQueue() {
-			queues = s.DueQueues(j.record.Vhost, exchange, queues)
+			queues = topology.DueQueues(s, j.record.Vhost, exchange, queues)
 		}
 		registered = s.QueueByID(j.Queue) != nil
 	})
