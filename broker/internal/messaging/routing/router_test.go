@@ -126,7 +126,7 @@ func TestCachingARouteAgainIsCheapAndKeepsItsCounters(t *testing.T) {
 	}
 	counts := rt.last.Counts
 	all := testing.AllocsPerRun(100, refill)
-	route := testing.AllocsPerRun(100, func() { _, _ = rt.make(exchange, topology.Message{Key: key}) }, nil)
+	route := testing.AllocsPerRun(100, func() { _, _ = rt.make(exchange, topology.Message{Key: key}, nil) })
 	if remembered := all - route; remembered > 3 { // Caching allocates the basis, its readings and the key.
 		t.Errorf("making a route takes %v allocations and caching it takes %v; want at most 3 for caching", route, remembered)
 	}
