@@ -106,7 +106,7 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 // The protocol then completes its handshake, and calls Start.
 func (s *Service) Connect(client Client, peer Peer) (*Connection, *amqp.Error) {
 	c := s.newConnection(client, peer)
-	if refusal := c.access.CheckVhost(); refusal != nil {
+	if refusal := s.checkVhost(&c.access); refusal != nil {
 		return nil, refusal
 	}
 	if refusal := c.quota.addConnection(); refusal != nil {

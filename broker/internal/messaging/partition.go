@@ -1,6 +1,13 @@
 package messaging
 
-import "github.com/mirrormq/mirrormq/internal/wire/amqp"
+import (
+	"context"
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+)
 
 // The Go SDK has its own copies of these names.
 const (
@@ -43,3 +50,20 @@ func (r *connections) setAway(refusal *amqp.Error) {
 
 // LacksMajority reports whether this broker can't reach a majority of the brokers, so that declares would fail.
 func (s *Service) LacksMajority() bool { return s.routing.IsPartitioned() }
+
+// vhostPatience is how long a handshake waits to learn that its vhost is missing. Clients usually wait longer.
+const vhostPatience = 3 * time.Second
+
+// checkVhost is like a.CheckVhost. But it brings the topology up to date before it says that the vhost is missing.
+func (s *Service) checkVhost(a *access.Checker) *amqp.Error {
+	refusal := a.CheckVhost()
+	if refusal == nil || refusal.Kind != amqp.KindNoVhost || !s.metadata.MayLag() {
+		return refusal
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), vhostPatience)
+	defer cancel()
+	if s.metadata.Refresh(ctx) != nil {
+		return routing.OutOfTouch()
+	}
+	return a.CheckVhost()
+}

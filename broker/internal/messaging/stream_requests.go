@@ -19,9 +19,12 @@ import (
 // to any queue. A stream never changes its group.
 
 // FindStream returns a stream on which the user has the given permission. Another kind of queue counts as
-// missing.
+// missing. The caller must catch up before it tells the client that the stream is missing.
 func (ch *Channel) FindStream(name string, action users.Action) (*topology.Queue, error) {
-	return ch.asStream(ch.Declarer.QueueFor(name, action))
+	if err := ch.conn.AwaitCurrent(); err != nil {
+		return nil, err
+	}
+	return ch.FindStreamAgain(name, action)
 }
 
 // FindStreamAgain is like FindStream, for the check of each publish. It never waits for other brokers. On a sick broker

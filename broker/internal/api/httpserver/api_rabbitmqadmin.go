@@ -24,7 +24,7 @@ func serveScript(w http.ResponseWriter, _ *http.Request) {
 // withScriptRoute adds the route on which the script runs its commands. A command calls the given
 // routes as the user who sent it, so the usual rights and limits of those routes apply.
 func (s *Server) withScriptRoute(routes []route) []route {
-	api := newRouter(func() []route { return routes })
+	api := s.unlessOutOfTouch(newRouter(func() []route { return routes }))
 	run := func(w http.ResponseWriter, r *http.Request, _ []string) { runCommand(w, r, api) }
 	return append(routes, route{"rabbitmqadmin", managing, map[string]handler{http.MethodPost: s.limiters.commands.limitAPI(run)}})
 }

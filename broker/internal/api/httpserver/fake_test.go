@@ -74,6 +74,8 @@ func (f *fakeSource) Cluster() apitypes.Cluster {
 	return c
 }
 
+func (f *fakeSource) CheckInTouch(context.Context) error { return nil }
+
 func (f *fakeSource) Transfer(_ context.Context, group uint32, to string) error {
 	f.transferred = append(f.transferred, fmt.Sprint(group, " ", to))
 	return f.transferError

@@ -154,7 +154,7 @@ func (s *Server) Handler() http.Handler {
 		mux.Handle("GET "+localaccess.ProofPath, s.config.Prove)
 	}
 	router := newRouter(func() []route { return s.withScriptRoute(s.routes(true)) })
-	api := s.config.CORS.protect(s.authenticated(s.nodeAPI.named(router)))
+	api := s.config.CORS.protect(s.authenticated(s.nodeAPI.named(s.unlessOutOfTouch(router))))
 	login := ownOrigin(http.HandlerFunc(s.login))
 	mux.HandleFunc("GET /{$}", index)
 	files := webpage.Handler(mux)

@@ -3,6 +3,7 @@ package httpserver
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -24,7 +25,49 @@ type Topology interface {
 	Add(ctx context.Context, ops []byte) ([]topology.OpResult, error)
 	// DeleteVhost fails like Change. It returns ErrNotFound if there is no such vhost.
 	DeleteVhost(ctx context.Context, name string) error
+	// CheckInTouch returns an error unless a majority of the brokers answers this one. It may wait for seconds.
+	CheckInTouch(ctx context.Context) error
 }
+
+// unlessOutOfTouch turns a 404 into a 503 if this broker has no majority, because it may then lack the newest objects.
+func (s *local) unlessOutOfTouch(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		next.ServeHTTP(&checked404{ResponseWriter: w, request: r, topology: s.topology}, r)
+	})
+}
+
+// checked404 is the response of unlessOutOfTouch.
+type checked404 struct {
+	http.ResponseWriter
+	request    *http.Request
+	topology   Topology
+	isReplaced bool // the handler's body must be dropped
+}
+
+func (w *checked404) WriteHeader(status int) {
+	var err error
+	if status == http.StatusNotFound {
+		err = w.topology.CheckInTouch(w.request.Context())
+	}
+	if err == nil {
+		w.ResponseWriter.WriteHeader(status)
+		return
+	}
+	w.isReplaced = true
+	w.Header().Del("Content-Length")
+	w.Header().Del("Content-Encoding")
+	writeFailure(w.ResponseWriter, fmt.Errorf("this broker can't tell whether that exists: %w", err))
+}
+
+func (w *checked404) Write(body []byte) (int, error) {
+	if w.isReplaced {
+		return len(body), nil
+	}
+	return w.ResponseWriter.Write(body)
+}
+
+// Unwrap serves http.ResponseController.
+func (w *checked404) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // read calls get on the topology. It returns the zero value while the broker starts.
 func read[T any](t Topology, get func(*topology.State) T) (result T) {

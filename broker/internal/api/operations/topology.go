@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -41,6 +42,27 @@ func (s *Source) DeleteVhost(ctx context.Context, name string) error {
 	}
 	return err
 }
+
+// inTouchTimeout bounds CheckInTouch. It outlasts an election, and the time in which a broker notices a partition.
+const inTouchTimeout = 5 * time.Second
+
+// CheckInTouch implements httpserver.Topology. In a cluster, it costs one refresh of the topology.
+func (s *Source) CheckInTouch(ctx context.Context) error {
+	switch {
+	case s.Life.Paused() || s.Life.Partitioned() != nil:
+		return s.Life.Readiness()
+	case !s.Life.Ready() || !s.Metadata.MayLag():
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, inTouchTimeout)
+	defer cancel()
+	if s.Metadata.Refresh(ctx) != nil {
+		return cmp.Or(s.Life.Outage(), errOutOfTouch)
+	}
+	return nil
+}
+
+var errOutOfTouch = apitypes.WithKind(apitypes.KindNoMajority, errors.New("no majority of the brokers has answered"))
 
 // propose submits a change while the broker serves clients, and words the error for the HTTP API.
 func propose[Change, Result any](ctx context.Context, s *Source, submit func(context.Context, Change) (Result, error), change Change) (

@@ -51,8 +51,13 @@ type Topology interface {
 	View(f func(*topology.State))
 }
 
-// Replica brings the topology of a sick broker up to date. Changes at other brokers don't wait for such a broker.
-type Replica interface{ AwaitCurrent() *amqp.Error }
+// Replica brings this broker's topology up to date. Its errors end the connection.
+type Replica interface {
+	// AwaitCurrent waits only on a sick broker. Changes at other brokers don't wait for such a broker.
+	AwaitCurrent() *amqp.Error
+	// AwaitRefresh waits on any broker of a cluster.
+	AwaitRefresh() *amqp.Error
+}
 
 // Reader is the goroutine that reads a connection's input.
 type Reader interface {
@@ -176,22 +181,36 @@ func (a *Checker) CheckTopics(s *topology.State, action users.Action, x *topolog
 	return nil
 }
 
-// FirstRefusal is like FirstLocalRefusal, but a sick broker first brings its topology up to date. Otherwise it would
-// answer 404 for a queue that the client has just declared at another broker.
+// FirstRefusal is like FirstLocalRefusal, but a sick broker first brings its topology up to date. Any other broker
+// does so before it says that a queue or an exchange is missing, because that may be new.
 func (a *Checker) FirstRefusal(checks ...func(*topology.State) *amqp.Error) error {
 	if err := a.AwaitCurrent(); err != nil {
+		return err
+	}
+	if err := a.FirstLocalRefusal(checks...); !IsMissing(err) {
+		return err
+	}
+	if err := a.await(Replica.AwaitRefresh); err != nil {
 		return err
 	}
 	return a.FirstLocalRefusal(checks...)
 }
 
-// AwaitCurrent brings a sick broker's topology up to date. A failure ends the connection, so that no caller can take
-// it for the answer to its request. Only the reader may call it.
-func (a *Checker) AwaitCurrent() error {
+// IsMissing reports whether an error says that a queue or an exchange doesn't exist.
+func IsMissing(err error) bool {
+	kind := amqp.KindOf(err)
+	return kind == amqp.KindNoQueue || kind == amqp.KindNoExchange
+}
+
+// AwaitCurrent brings a sick broker's topology up to date. Only the reader may call it.
+func (a *Checker) AwaitCurrent() error { return a.await(Replica.AwaitCurrent) }
+
+// await ends the connection if the wait fails, so that no caller can take the failure for the answer to its request.
+func (a *Checker) await(wait func(Replica) *amqp.Error) error {
 	if a.Replica == nil {
 		return nil
 	}
-	if lags := a.Replica.AwaitCurrent(); lags != nil {
+	if lags := wait(a.Replica); lags != nil {
 		a.Connection.Fail(lags)
 		return lags
 	}

@@ -37,26 +37,32 @@ func (d *Declarer) queueNamed(name string) (string, error) {
 
 // QueueFor finds the queue that is named in a request. The queue must exist and must not be
 // exclusive to another connection. The user must have the given permission.
-func (d *Declarer) QueueFor(name string, action users.Action) (*topology.Queue, error) {
-	if err := d.Client.Access.AwaitCurrent(); err != nil {
-		return nil, err
-	}
-	return d.KnownQueueFor(name, action)
-}
-
-// KnownQueueFor is like QueueFor, but a sick broker doesn't bring its topology up to date first.
-func (d *Declarer) KnownQueueFor(name string, action users.Action) (*topology.Queue, error) {
-	name, err := d.queueNamed(name)
-	if err != nil {
+func (d *Declarer) QueueFor(name string, action users.Action) (q *topology.Queue, err error) {
+	if name, err = d.queueNamed(name); err != nil {
 		return nil, err
 	}
 	c := d.Client
-	var q *topology.Queue
-	err = c.Access.FirstLocalRefusal(c.Access.Needs(action, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
-		if q = s.Queue(c.Vhost, name); q == nil || IsReplyQueue(name) {
+	err = c.Access.FirstRefusal(c.Access.Needs(action, topology.QueueKind, name), c.needsQueue(name, &q))
+	return q, err
+}
+
+// KnownQueueFor is like QueueFor, but never brings the topology up to date.
+func (d *Declarer) KnownQueueFor(name string, action users.Action) (q *topology.Queue, err error) {
+	if name, err = d.queueNamed(name); err != nil {
+		return nil, err
+	}
+	c := d.Client
+	err = c.Access.FirstLocalRefusal(c.Access.Needs(action, topology.QueueKind, name), c.needsQueue(name, &q))
+	return q, err
+}
+
+// needsQueue returns the check that a queue exists, and that the client may use it. The check stores the queue in found.
+func (c *Client) needsQueue(name string, found **topology.Queue) func(*topology.State) *amqp.Error {
+	return func(s *topology.State) *amqp.Error {
+		*found = s.Queue(c.Vhost, name)
+		if *found == nil || IsReplyQueue(name) {
 			return topology.NoSuchQueue(c.Vhost, name)
 		}
-		return topology.CheckQueueOwner(q, c.ID)
-	})
-	return q, err
+		return topology.CheckQueueOwner(*found, c.ID)
+	}
 }

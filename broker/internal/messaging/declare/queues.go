@@ -290,30 +290,18 @@ func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
 
 // DeleteQueue deletes a queue, if it exists, and answers with the number of its messages.
 func (d *Declarer) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmpty bool, answer func(messages uint32)) error {
-	name, err := d.queueNamed(name)
-	if err != nil {
-		return err
-	}
-	c := d.Client
-	var q *topology.Queue
-	err = c.Access.FirstRefusal(c.Access.Needs(users.Configure, topology.QueueKind, name), func(s *topology.State) *amqp.Error {
-		if q = s.Queue(c.Vhost, name); q == nil || IsReplyQueue(name) {
-			q = nil
-			return nil
-		}
-		return topology.CheckQueueOwner(q, c.ID)
-	})
-	if err != nil {
-		return err
-	}
-	if q == nil {
+	q, err := d.QueueFor(name, users.Configure)
+	if access.IsMissing(err) {
 		answer(0)
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	d.Channel.Run(ctx, func(ctx context.Context) error {
 		d.Channel.HoldCancels(q.ID)
 		defer d.Channel.ReleaseCancels()
-		n, err := c.Broker.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
+		n, err := d.Client.Broker.Metadata.DeleteQueue(ctx, q, ifUnused, ifEmpty)
 		if err == nil {
 			answer(Count32(n))
 		}
@@ -345,15 +333,17 @@ func (d *Declarer) PurgeQueue(ctx context.Context, name string, answer func(mess
 // ReplyTo, or the hidden reply queue that receives one requester's answers. A responder uses such a declare to ask
 // whether the requester still waits for its answer.
 func (d *Declarer) declareReplyTo(name string, answer func(QueueInfo)) error {
-	exists := name == ReplyTo
-	if IsReplyQueue(name) {
-		if err := d.Client.Access.AwaitCurrent(); err != nil {
+	c := d.Client
+	exists := func(s *topology.State) *amqp.Error {
+		if s.Queue(c.Vhost, name) == nil {
+			return topology.NoSuchQueue(c.Vhost, name)
+		}
+		return nil
+	}
+	if name != ReplyTo {
+		if err := c.Access.FirstRefusal(exists); err != nil {
 			return err
 		}
-		d.Client.Broker.Metadata.View(func(s *topology.State) { exists = s.Queue(d.Client.Vhost, name) != nil })
-	}
-	if !exists {
-		return topology.NoSuchQueue(d.Client.Vhost, name)
 	}
 	d.lastQueue = name
 	answer(QueueInfo{Name: name, Consumers: 1})

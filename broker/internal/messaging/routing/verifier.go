@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -57,7 +58,7 @@ func (v *Verifier) isNeeded(isAnswered bool) bool {
 }
 
 // Find is like Router.Find. But the publish may be refused only because this broker lags, and lacks a new exchange. So
-// Find refreshes the topology after a refusal, and tries again. For isAnswered, see Complete.
+// Find refreshes the topology after such a refusal, and tries again. For isAnswered, see Complete.
 //
 // Complete doesn't verify a publish without an answer, because each change waits for this broker. No change waits for a
 // sick broker, so there Find refreshes the topology first. Otherwise a reply could miss its new queue.
@@ -68,10 +69,17 @@ func (v *Verifier) Find(exchange, key []byte, isAnswered bool) (*Route, error) {
 		}
 	}
 	r, err := v.Router.Find(exchange, key)
-	if err != nil && v.isNeeded(isAnswered) && v.awaitRefresh(v.coverByRefresh(), false) {
-		return v.Router.Find(exchange, key)
+	switch {
+	case err == nil:
+		return r, nil
+	case access.IsMissing(err):
+		if lags := v.AwaitRefresh(); lags != nil {
+			return nil, lags
+		}
+	case !v.isNeeded(isAnswered) || !v.awaitRefresh(v.coverByRefresh(), false):
+		return nil, err
 	}
-	return r, err
+	return v.Router.Find(exchange, key)
 }
 
 // findOrFail finds a route by a topology that may be outdated. A closing client's last publishes are better off with
@@ -91,6 +99,21 @@ func (v *Verifier) AwaitCurrent() *amqp.Error {
 		return nil
 	}
 	return amqp.ConnectionForced("this broker is too slow to know the current topology; try another broker").OfKind(amqp.KindShutdown)
+}
+
+// AwaitRefresh is like AwaitCurrent, on any broker of a cluster. It must precede the answer that something is missing:
+// a partitioned broker lacks the newest objects, and may not know yet that it is partitioned.
+func (v *Verifier) AwaitRefresh() *amqp.Error {
+	if !v.Router.Broker.Metadata.MayLag() || v.awaitRefresh(v.coverByRefresh(), false) {
+		return nil
+	}
+	return OutOfTouch()
+}
+
+// OutOfTouch returns the error of a broker that can't tell whether something is missing. Client libraries retry it.
+func OutOfTouch() *amqp.Error {
+	return amqp.ConnectionForced("this broker has no answer from a majority of the brokers, so it can't tell what exists; try another broker").
+		OfKind(amqp.KindShutdown)
 }
 
 // Complete gives a publish its final route. The argument "more" has the routing keys in the publish's CC and BCC
