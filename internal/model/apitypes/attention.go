@@ -7,6 +7,7 @@ const (
 	ReasonDiscarding     = "discarding"     // rejected, expired or surplus messages reach no dead-letter queue
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
+	ReasonNotMirrored    = "not_mirrored"    // the queue is in memory, and older than the policy that would mirror it
 	ReasonNearLimit      = "near_limit"      // the queue has reached 90 % of its limit on messages or bytes
 	ReasonUnroutable     = "unroutable"      // the only reason that concerns exchanges
 	ReasonStuckConsumers = "stuck_consumers" // a consumer holds messages, and has long settled none

@@ -76,6 +76,8 @@ type Queue struct {
 	// BrokenExchange is set if the queue's dead-letter exchange is missing or routes nowhere.
 	BrokenExchange  *Case `json:"-"`
 	GetsDeadLetters bool  `json:"-"`
+	// NotMirrored is set if the queue is in one broker's memory, although a new one would be replicated.
+	NotMirrored bool `json:"-"`
 	// OverflowByPolicy is set if the policy's key "overflow" (in Effective) overrules the queue's own x-overflow.
 	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.

@@ -202,6 +202,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
 			queues[i].OverflowByPolicy = q.OverflowByPolicy()
 		}
+		addMirroring(&queues[i], q)
 		addDeliveryLimit(&queues[i], q, s.DefaultDeliveryLimit)
 		if q.Owner != "" { // A connection at another broker is shown by its id.
 			queues[i].Owner = &apitypes.Owner{Name: cmp.Or(owners[q.Owner], q.Owner)}

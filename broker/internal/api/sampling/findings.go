@@ -33,6 +33,10 @@ var advice = []apitypes.Attention{
 		Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded, or wait with at-least-once.",
 	},
 	{
+		Reason: apitypes.ReasonNotMirrored,
+		Advice: "The queue is in one broker's memory, and is lost with that broker. Empty it, delete it, and declare it again: the new one is replicated.",
+	},
+	{
 		Reason: apitypes.ReasonNearLimit,
 		Advice: "Add consumers or raise the limit. A full queue drops or refuses messages. " +
 			"If the limit is the queue's own argument, no policy can raise it: replace the queue.",

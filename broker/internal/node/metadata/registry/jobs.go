@@ -85,7 +85,7 @@ type Jobs struct {
 func New(c Config) Jobs {
 	var j Jobs
 	j.Contents = &Contents{topology: c.Topology, gateways: c.Gateways, journal: c.Journal}
-	j.Policies = &Policies{groups: c.Groups, defaults: c.Defaults, boot: c.Boot, observer: c.Observer, logger: c.Logger}
+	j.Policies = &Policies{groups: c.Groups, defaults: c.Defaults, observer: c.Observer, logger: c.Logger}
 	j.Declarer = &Declarer{
 		topology: c.Topology, gateways: c.Gateways, layout: c.Layout, boot: c.Boot, assigner: c.Assigner, policies: j.Policies,
 		defaults: c.Defaults, mqttLimits: c.MQTTLimits, awaitRoom: c.AwaitRoom, counters: c.Counters,

@@ -19,7 +19,6 @@ import (
 type Policies struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	defaults queueargs.Defaults
-	boot     uint64 // identifies this process; the queues in its memory have the same value in Queue.Boot
 	observer Observer
 	logger   *slog.Logger
 }
@@ -27,7 +26,6 @@ type Policies struct {
 // Apply applies the queues' current policy settings in the groups that this broker leads.
 func (p *Policies) Apply(queues []*topology.Queue) {
 	p.observer.OnPolicies(queues)
-	p.warnOfUnstored(queues)
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
@@ -50,21 +48,6 @@ func (p *Policies) WarnOfDrops(queues ...*topology.Queue) {
 	if len(queues) > 0 {
 		p.logger.Warn("quorum queues without a dead-letter exchange drop a message at --default-delivery-limit",
 			"limit", p.defaults.DeliveryLimit, "queues", len(queues), "first", queues[0].Name, "vhost", queues[0].Vhost)
-	}
-}
-
-// warnOfUnstored logs one warning if a policy asks to store queues that this broker already has in memory.
-// Such a policy affects only the queues that are declared after it.
-func (p *Policies) warnOfUnstored(queues []*topology.Queue) {
-	var unstored []*topology.Queue
-	for _, q := range queues {
-		if q.InMemory() && q.Boot == p.boot && q.WantsStorage() {
-			unstored = append(unstored, q)
-		}
-	}
-	if len(unstored) > 0 {
-		p.logger.Warn("queues that exist stay in memory, and are lost with this broker: only new ones are replicated",
-			"queues", len(unstored), "first", unstored[0].Name, "vhost", unstored[0].Vhost)
 	}
 }
 

@@ -33,6 +33,7 @@ export type Attention =
   | "discarding"
   | "reader_behind"
   | "broken_dead_letter_exchange"
+  | "not_mirrored"
   | "waits_for_room"
   | "near_limit"
   | "unroutable"
