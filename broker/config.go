@@ -173,11 +173,13 @@ type Config struct {
 	// nacked. The wait for a leader counts towards this timeout only while earlier publishes make no
 	// progress. Default 30 s.
 	PublishTimeout time.Duration
-	// PauseMinority makes a broker close its clients' connections and ports while it can't reach a majority of
-	// the brokers. The HTTP API stays reachable. Default: the clients stay, and most of their requests wait.
-	PauseMinority bool
+	// PauseMinority says whether a broker closes its clients' connections and ports while it can't reach a majority
+	// of the brokers. The HTTP API stays reachable. With false the clients stay, and most of their requests wait.
+	// Default: true, except in a cluster of two.
+	PauseMinority *bool
 	// MemoryQueueGrace is how long a broker may be unreachable before the cluster deletes its in-memory queues.
-	// It should be the same on all brokers. Default 2 s, from 1 s to 10 min.
+	// It should be the same on all brokers. From 1 s to 10 min. Default: 65 s; but 5 s for exclusive and auto-delete
+	// queues, and 2 s if the broker's process is known to have ended.
 	MemoryQueueGrace time.Duration
 	// UnackedGrace is how long a group's leader keeps the consumers of an unreachable broker, with their unacked
 	// messages. It should be the same on all brokers. From 1 s to 10 min. Default: 5 s while other brokers reach
@@ -191,8 +193,7 @@ type Config struct {
 	Cluster map[string]string
 	// Founders says which brokers of Cluster must be there to found it: "all" or "majority". A majority
 	// waits 10 s for the others. It founds a second cluster if a silent broker has data. A
-	// standalone broker in Cluster keeps its data, and the others join it. Default: "all" with Discover,
-	// else "majority".
+	// standalone broker in Cluster keeps its data, and the others join it. Default: "all".
 	Founders string
 	// Discover is this broker's backbone address, with a numbered host such as mq-0.brokers:6222. It
 	// replaces Cluster: the brokers have this name and address, with the numbers 0 to ClusterSize - 1.
@@ -294,7 +295,6 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.ReplayRate, 32<<20)
 	setDefault(&c.Heartbeat, time.Minute)
 	setDefault(&c.PublishTimeout, 30*time.Second)
-	setDefault(&c.MemoryQueueGrace, 2*time.Second)
 	setDefault(&c.FrameMax, 131072)
 	setDefault(&c.ChannelMax, 2047)
 	if len(c.Join) > 0 {

@@ -42,7 +42,7 @@ type founder struct {
 func (f *founder) founding() membership.Founding {
 	logged := ""
 	return membership.Founding{
-		NeedsAll: f.config.Founders == foundersAll, Patience: cmp.Or(f.config.Machine.Scale.FoundingPatience, foundingPatience),
+		NeedsAll: f.config.Founders != foundersMajority, Patience: cmp.Or(f.config.Machine.Scale.FoundingPatience, foundingPatience),
 		Delay: f.config.foundingDelay(), Service: f.config.discoveryService(), Identity: f.incarnation(),
 		Waits: func(reason string) {
 			f.life.SetNotReady(reason)
@@ -64,7 +64,7 @@ func (f *founder) awaitFounders(ctx context.Context, c *cluster.Cluster, member 
 }
 
 // mayGrow reports whether a single broker opens to the listed ones. A plain list of one keeps the layout
-// that earlier releases gave it.
+// that earlier releases gave it, unless Founders is set to "all".
 func (c Config) mayGrow() bool {
 	isPlainListOfOne := len(c.Cluster) == 1 && c.Founders != foundersAll
 	return len(c.Cluster) > 0 && c.NATS == "" && !isPlainListOfOne

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -40,7 +41,7 @@ func TestADeposedLeaderCannotDeleteInMemoryQueues(t *testing.T) {
 	owner := c.Others(leader)[0]
 	bt.OpenChannelRaw(t, c.Address(owner)).Declare("own", exclusiveQueue)
 	m := c.Brokers[owner].Metadata()
-	bt.Must(t, m.MemoryQueues.DeleteLostQueues(t.Context(), m.MemoryGroup(), term))
+	bt.Must(t, m.MemoryQueues.DeleteLostQueues(t.Context(), m.MemoryGroup(), term, (*topology.Queue).InMemory))
 	if m.Queue("/", "own") == nil {
 		t.Error(bt.BrokenPromise + "the decision of a former leader has deleted a living broker's queue")
 	}

@@ -8,12 +8,14 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // A broker without a majority can't serve its clients, and a consumer would take that for an empty queue. So the
-// broker warns the Go SDK, which then looks for a ready broker. With Config.PauseMinority it also sends all clients
-// away, as a drain does. Only the reach of other brokers counts, so an election has no effect.
+// broker sends all clients away, as a drain does. Only the reach of other brokers counts, so an election has no effect.
+// If it keeps them instead (see Config.pausesMinority), it warns the Go SDK, which then looks for a ready broker.
 //
 // A stalled broker (see package health) can't serve its clients either. It sends them away if the others can.
 
@@ -31,7 +33,7 @@ const (
 type partitionWatch struct {
 	life            *lifecycle.State
 	logger          *slog.Logger
-	pausesMinority  bool
+	pausesMinority  func() bool
 	majorityInDoubt wakeup
 	peers           func() []peers.PeerInfo
 	othersCanServe  func() bool
@@ -48,10 +50,20 @@ type pausableClients interface {
 
 func (b *Broker) newPartitionWatch() *partitionWatch {
 	return &partitionWatch{
-		life: b.life, logger: b.logger, pausesMinority: b.config.PauseMinority, majorityInDoubt: b.majorityInDoubt,
+		life: b.life, logger: b.logger, pausesMinority: b.config.pausesMinority(b.layout), majorityInDoubt: b.majorityInDoubt,
 		peers: b.cluster.Overview.Peers, othersCanServe: b.cluster.Health.OthersCanServe,
 		catchUp: b.metadata.CatchUp, warn: b.messaging.WarnOfPartition, clients: b.operations,
 	}
+}
+
+// pausesMinority returns a function that reports whether this broker sends its clients away while it has no majority.
+// By default it does so if the other brokers may have one. The other broker of two never has, so the clients would lose
+// their exclusive queues, and gain nothing.
+func (c Config) pausesMinority(layout *placement.Layout) func() bool {
+	if pauses := c.PauseMinority; pauses != nil {
+		return func() bool { return *pauses }
+	}
+	return func() bool { return len(layout.BrokersOf(entry.Topology)) > 2 }
 }
 
 // run watches the majority until ctx ends. It has no timer while all brokers are reachable, and this one is not stalled.
@@ -98,11 +110,11 @@ func (w *partitionWatch) outlastTrouble(ctx context.Context) {
 	case why == nil:
 		w.logger.Warn("this broker is stalled: it closes its clients' connections, and refuses new ones until it has caught up", "err", stall)
 		w.pauseClients(ctx, stall, "this broker has caught up, and accepts clients")
-	case w.pausesMinority:
+	case w.pausesMinority():
 		w.logger.Warn("this broker is partitioned: it closes its clients' connections, and refuses new ones until it is back", "err", why)
 		w.pauseClients(ctx, why, "this broker has a majority again, and accepts clients")
 	default:
-		w.logger.Warn("this broker is partitioned, and keeps its clients waiting: --pause-minority would send them away", "err", why)
+		w.logger.Warn("this broker is partitioned, and keeps its clients waiting", "err", why)
 		w.warnClients(ctx)
 	}
 }
@@ -140,7 +152,7 @@ func (w *partitionWatch) pauseClients(ctx context.Context, why error, isBack str
 }
 
 // hasCaughtUp reports whether this broker is not stalled, and has a majority and the topology's changes that it has missed.
-// Without those, it would refuse newer users, and answer 404 for newer queues.
+// Without those, it would refuse newer users.
 func (w *partitionWatch) hasCaughtUp(ctx context.Context) bool {
 	if w.life.Partitioned() != nil || w.life.Stalled() != nil {
 		return false

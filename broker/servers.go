@@ -194,8 +194,9 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		IsLate: b.metadata.IsLate, Clients: b.eventExchange, Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
-		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax), PausesMinority: b.config.PauseMinority,
-		Replay: histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
+		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax),
+		PausesMinority: b.config.pausesMinority(b.layout),
+		Replay:         histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }
 

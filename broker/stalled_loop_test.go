@@ -123,7 +123,7 @@ func TestAQueueStaysWhileABrokerHasNotLearnedOfItsHold(t *testing.T) {
 func TestALateBrokerSeesANewBindingWhileAFounderIsAbsent(t *testing.T) {
 	bt.Long(t)
 	t.Parallel()
-	c := newCluster(t, 5, func(c *broker.Config) { c.Groups = 1 })
+	c := newCluster(t, 5, func(c *broker.Config) { c.Founders = "majority" })
 	c.Start("b1", "b2", "b3", "b4")
 	leader := c.PreferredLeader(entry.Topology)
 	late := c.Others(leader, "b5")[0]

@@ -70,8 +70,8 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if b.listeners, err = listeners.Open(c.listeners(), b.certificates.clients); err != nil {
 		return err
 	}
-	// A probe may be a TCP connection, which should fail until the broker is ready. But with the settings of earlier
-	// releases, clients may connect during the start.
+	// A probe may be a TCP connection, which should fail until the broker is ready. But unless one of these
+	// settings is given, clients may connect during the start, as in earlier releases.
 	if c.Discover != "" || c.Founders == foundersAll {
 		b.listeners.Refuse()
 	}

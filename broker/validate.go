@@ -108,7 +108,7 @@ func (c Config) validate() error {
 // validateGraces checks the times for which the cluster waits for an unreachable broker.
 func (c Config) validateGraces(refuse func(flag, format string, args ...any)) {
 	isValid := func(grace time.Duration) bool { return grace >= time.Second && grace <= 10*time.Minute }
-	if !isValid(c.MemoryQueueGrace) {
+	if c.MemoryQueueGrace != 0 && !isValid(c.MemoryQueueGrace) {
 		refuse("memory-queue-grace", "memory queue grace %v: must be from 1s to 10m", c.MemoryQueueGrace)
 	}
 	if c.UnackedGrace != 0 && !isValid(c.UnackedGrace) {

@@ -13,6 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
+// keepClients leaves it to the client to find a better broker.
+const keepClients = "--pause-minority=false"
+
 func awaitUnready(t *testing.T, b *testcluster.Broker) {
 	t.Helper()
 	wait.For(t, b.Name+" to miss its majority", func() bool {
@@ -28,7 +31,7 @@ func awaitUnready(t *testing.T, b *testcluster.Broker) {
 // Regression: the client stayed at a broker that could neither confirm nor deliver.
 func TestClientLeavesAPartitionedBroker(t *testing.T) {
 	parallel(t)
-	cluster := startCluster(t)
+	cluster := startCluster(t, keepClients)
 	lost := cluster.Brokers[0]
 	c := dial(t, lost.URL(), logged(t))
 	declare(t, c, client.Queue{Name: "q"})
@@ -66,7 +69,7 @@ func TestClientLeavesAPartitionedBroker(t *testing.T) {
 
 func TestClientStaysWhileNoBrokerIsReady(t *testing.T) {
 	parallel(t)
-	cluster := startCluster(t)
+	cluster := startCluster(t, keepClients)
 	last := cluster.Brokers[0]
 	c := dial(t, last.URL(), logged(t))
 	changes := c.Watch()

@@ -219,9 +219,9 @@ data: /var/lib/mirrormq
 # All brokers with the addresses at which they reach one another: the same list for each.
 #cluster: [b1=10.0.0.1:6222, b2=10.0.0.2:6222, b3=10.0.0.3:6222]
 
-# Which of the listed brokers must run to found the cluster. Set all: a majority that has lost its
-# disks can found a second cluster.
-#founders: majority
+# Which of the listed brokers must run to found the cluster: all, or majority. A majority that has
+# lost its disks can found a second cluster.
+#founders: all
 
 # Or compute the list from this broker's numbered address, and the number of brokers.
 #discover: mq-0.brokers:6222
@@ -257,11 +257,13 @@ data: /var/lib/mirrormq
 # With join: become a standby at another site, which has a replica of everything and serves no clients.
 #standby: false
 
-# With true, this broker sends its clients away while it can't reach a majority. Set that in production.
-#pause-minority: false
+# Whether this broker sends its clients away while it can't reach a majority. Without the key it
+# does, except in a cluster of two.
+#pause-minority: true
 
-# The in-memory queues of an unreachable broker end after this time. The same on all brokers.
-#memory-queue-grace: 2s
+# The in-memory queues of an unreachable broker end after this time. The same on all brokers. With 0s
+# they wait 65s; but 5s if they are exclusive or auto-delete, and 2s after a crash.
+#memory-queue-grace: 0s
 
 # The unacked messages of an unreachable broker go to other consumers after this time. The same on all
 # brokers. With 0s they wait 5s while other brokers reach that broker, and otherwise not at all.

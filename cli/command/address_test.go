@@ -115,8 +115,20 @@ func TestAnAlarmIsNamedAsTheCauseOfATimeout(t *testing.T) {
 	run("publish q x --timeout 500ms --url {AMQP}", exit.Timeout, "mirrormq: an alarm blocks publishers: b1 is low on disk\n", "hint: free disk space")
 }
 
+func TestStatusSaysWhomAFirstStartWaitsFor(t *testing.T) {
+	at, err := freeport.Addresses(4)
+	testsupport.Must(t, err)
+	b1 := clitest.Start(t, "serve", "--name", "b1", "--data", t.TempDir(), "--amqp", "-", "--http", at[0],
+		"--cluster", "b1="+at[1]+",b2="+at[2]+",b3="+at[3])
+	const reason = "founds no cluster without b2, b3; start all listed brokers"
+	b1.Stderr.WaitFor(t, reason)
+	shown := clitest.Run(t, "", "status", "--api", "http://"+at[0]).Want(t, exit.OK)
+	testsupport.ExpectText(t, "the status", shown.Stdout, reason)
+}
+
 func TestALostMajorityIsNamedAsTheCauseOfATimeout(t *testing.T) {
-	cluster := clitest.Start(t, "cluster", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0")
+	cluster := clitest.Start(t, "cluster", "--data", t.TempDir(), "--amqp-port", "0", "--http-port", "0", "--backbone-port", "0",
+		"--", "--pause-minority=false")
 	brokers := regexp.MustCompile(`AMQP (\S+) .* pid (\d+)`).FindAllStringSubmatch(cluster.Stderr.WaitFor(t, "another broker takes over"), -1)
 	t.Cleanup(func() { cluster.Signal(t, os.Interrupt) })
 	b1 := clitest.Shell{URL: brokers[0][1]}

@@ -219,3 +219,6 @@ func (c *Cluster) Address(name string) string { return c.Brokers[name].AMQPAddr(
 
 // Standalone makes the only broker of a Cluster start without a backbone.
 func Standalone(c *broker.Config) { c.Cluster, c.ClusterSecret = nil, "" }
+
+// KeepingClients makes a broker without a majority keep its clients, as by default it does only for 3 s.
+func KeepingClients(c *broker.Config) { c.PauseMinority = new(false) }

@@ -40,7 +40,7 @@ type Config struct {
 	Slots            int             // how many connections may use a processor at once; 0 for the default of slots.New
 	Pause            *pause.Detector // notices that this process was suspended (stale.go); nil for a single broker
 	SyncsAlways      bool            // whether the log syncs each write before the write counts as durable
-	PausesMinority   bool            // whether the broker disconnects its clients (SendAway) when it is partitioned
+	PausesMinority   func() bool     // whether the broker disconnects its clients (SendAway) when it is partitioned
 	Cluster          Cluster
 	Clients          ClientObserver // nil for none
 	// Group returns the handle to a group, or nil if this broker can't reach it.

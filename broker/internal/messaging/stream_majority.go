@@ -53,7 +53,7 @@ func (l *lastLoss) grace() time.Duration {
 // endPartitionedReaders ends the readers of the streams whose majority this broker can't reach. It costs
 // O(connections + consumers).
 func (s *Service) endPartitionedReaders() {
-	closesAllSoon := s.config.PausesMinority && s.routing.IsPartitioned()
+	closesAllSoon := s.routing.IsPartitioned() && s.config.PausesMinority()
 	for _, c := range s.connections.unsorted() {
 		if c.isLink {
 			continue // A shovel would start again at its configured offset, and so skip or repeat messages.

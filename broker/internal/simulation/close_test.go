@@ -60,8 +60,8 @@ func (c closingAck) play(r *run) error {
 	}
 	if c.trouble == "long cut" {
 		var e *amqp091.Error
-		if !errors.As(refusal, &e) || e.Code != amqp091.InternalError {
-			return fmt.Errorf("the close has the result %v, want the error 541", refusal)
+		if !errors.As(refusal, &e) || e.Code != amqp091.ConnectionForced {
+			return fmt.Errorf("the close has the result %v, want the error 320", refusal)
 		}
 		return nil
 	}

@@ -56,10 +56,10 @@ func TestAnAutoDeleteQueueInMemoryWaitsForAnAbsentBroker(t *testing.T) {
 func playAbsences(t *testing.T, declare func(*amqp091.Channel) error) {
 	for name, absence := range absences {
 		t.Run(name+" mirror", func(t *testing.T) {
-			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, mirror, leader, declare) })
+			playApart(t, outlasting(name), func(r *run, mirror, leader *host) error { return r.expireDuring(absence, mirror, leader, declare) })
 		})
 		t.Run(name+" leader", func(t *testing.T) {
-			playApart(t, asUsual, func(r *run, mirror, leader *host) error { return r.expireDuring(absence, leader, mirror, declare) })
+			playApart(t, outlasting(name), func(r *run, mirror, leader *host) error { return r.expireDuring(absence, leader, mirror, declare) })
 		})
 	}
 }

@@ -118,7 +118,7 @@ func (r *run) replace(h *host) { r.insist("replace", stage.Object{"broker": h.Na
 
 func TestTwoLostDisksFoundNoSecondCluster(t *testing.T) {
 	testsupport.Long(t)
-	for _, c := range []struct{ rule, survivor string }{{"all", "cut"}, {"all", "paused"}, {"all", "down"}, {"majority", "late"}} {
+	for _, c := range []struct{ rule, survivor string }{{"", "cut"}, {"", "paused"}, {"all", "down"}, {"majority", "late"}} {
 		t.Run(c.rule+" "+c.survivor, func(t *testing.T) {
 			playFounding(t, 1, c.rule, func(r *run) []func() error {
 				survivor, lost := r.hosts[0], r.hosts[1:]
@@ -153,8 +153,28 @@ func (r *run) silence(h *host, how string) (mend func(*host)) {
 	return func(*host) {}
 }
 
-func TestAMajorityFoundsAClusterThatTheLastBrokerEnters(t *testing.T) {
+func TestAFirstStartSaysWhomItWaitsFor(t *testing.T) {
 	playFounding(t, 1, "", func(r *run) []func() error {
+		first := r.hosts[0]
+		expect := func(missing string) func() error {
+			return func() error {
+				got := r.probe(first, "/readyz")
+				if !strings.Contains(got, "founds no cluster without "+missing+";") || !strings.Contains(got, "--founders majority") {
+					return fmt.Errorf("/readyz answers %q, want it to name %s, and the way to go on", got, missing)
+				}
+				return nil
+			}
+		}
+		return []func() error{
+			do((*host).switchOn, first), r.keepWaiting(first), expect("b2, b3"),
+			do((*host).switchOn, r.hosts[1]), r.keepWaiting(r.hosts[:2]...), expect("b3"),
+			do((*host).switchOn, r.hosts[2]), r.awaitHealth,
+		}
+	})
+}
+
+func TestAMajorityFoundsAClusterThatTheLastBrokerEnters(t *testing.T) {
+	playFounding(t, 1, "majority", func(r *run) []func() error {
 		return []func() error{
 			do((*host).switchOn, r.hosts[:2]...), r.awaitServing(r.hosts[0]), r.mark,
 			do((*host).switchOn, r.hosts[2]), r.awaitMarks,
@@ -181,7 +201,7 @@ func TestANewClusterElectsItsPreferredLeadersFirst(t *testing.T) {
 }
 
 func TestAllFoundersWaitWhileTwoAreCutApart(t *testing.T) {
-	playFounding(t, 1, "all", func(r *run) []func() error {
+	playFounding(t, 1, "", func(r *run) []func() error {
 		r.World.Cut(r.hosts[1].Host, r.hosts[2].Host)
 		heal := func(h *host) { r.World.Heal(r.hosts[1].Host, h.Host) }
 		return []func() error{do((*host).switchOn, r.hosts...), r.keepWaiting(r.hosts...), do(heal, r.hosts[2]), r.awaitHealth}
@@ -221,7 +241,7 @@ func TestALongerListGrowsOneBroker(t *testing.T) {
 	testsupport.Long(t)
 	for name, listed := range map[string]int{"standalone": -1, "a list of one": 1} {
 		t.Run(name, func(t *testing.T) {
-			playFounding(t, 1, "all", func(r *run) []func() error {
+			playFounding(t, 1, "", func(r *run) []func() error {
 				first, added := r.hosts[0], r.hosts[1:]
 				first.listed.Store(int64(listed))
 				return []func() error{
@@ -259,7 +279,7 @@ func TestAMajorityJoinsABrokerThatRestartsWithALongerList(t *testing.T) {
 }
 
 func TestAStandaloneBrokerOpensBeforeAnEmptyMajorityFounds(t *testing.T) {
-	p := plan{founders: 5, groups: 1, publishTimeout: 30 * time.Second, syncTime: 8 * time.Millisecond}
+	p := plan{founders: 5, founding: "majority", groups: 1, publishTimeout: 30 * time.Second, syncTime: 8 * time.Millisecond}
 	playScene(t, 1, p, func(r *run) {
 		first, majority, last := r.hosts[0], r.hosts[1:4], r.hosts[4]
 		first.listed.Store(-1)
@@ -272,7 +292,7 @@ func TestAStandaloneBrokerOpensBeforeAnEmptyMajorityFounds(t *testing.T) {
 }
 
 func TestTwoStandaloneBrokersDoNotBothOpen(t *testing.T) {
-	playFounding(t, 1, "all", func(r *run) []func() error {
+	playFounding(t, 1, "", func(r *run) []func() error {
 		both := r.hosts[:2]
 		return []func() error{
 			do(func(h *host) { h.listed.Store(-1) }, both...), do((*host).switchOn, both...), r.awaitHealth, r.mark,
@@ -286,7 +306,7 @@ func TestTwoStandaloneBrokersDoNotBothOpen(t *testing.T) {
 func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
 	testsupport.Long(t)
 	for seed := range max(*seeds, 3) {
-		playFounding(t, seed+1, "all", func(r *run) []func() error {
+		playFounding(t, seed+1, "", func(r *run) []func() error {
 			return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}
 		})
 	}
@@ -315,7 +335,7 @@ func (r *run) disturbFounding() error {
 }
 
 func TestAStartEndsOnlyWithDirectConnections(t *testing.T) {
-	playFounding(t, 1, "all", func(r *run) []func() error {
+	playFounding(t, 1, "", func(r *run) []func() error {
 		h, other := r.hosts[0], r.hosts[1]
 		expect := func(want string) func() error {
 			return func() error {

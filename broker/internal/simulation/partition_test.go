@@ -42,8 +42,16 @@ func playApart(t *testing.T, configure func(*broker.Config), scene func(r *run, 
 	})
 }
 
-func asUsual(*broker.Config)          {}
-func pausesMinority(c *broker.Config) { c.PauseMinority = true }
+func asUsual(*broker.Config)        {}
+func keepsClients(c *broker.Config) { c.PauseMinority = new(false) }
+
+// outlasting returns the settings with which a connection outlasts its broker's absence. For a pause, it needs none.
+func outlasting(absence string) func(*broker.Config) {
+	if absence == "partitioned" {
+		return keepsClients
+	}
+	return asUsual
+}
 
 // partitioned cuts a broker off from the others, but not from its clients.
 func (r *run) partitioned(victim *host) (heal func()) {
@@ -69,10 +77,10 @@ func (r *run) freeze(victim *host) (thaw func()) {
 
 var absences = map[string]func(*run, *host) func(){"paused": (*run).freeze, "partitioned": (*run).partitioned}
 
-// keepAway makes a broker absent for 6 s, and gives it time to return.
+// keepAway makes a broker absent for 8 s, and gives it time to return.
 func (r *run) keepAway(victim *host, absence func(*run, *host) func()) {
 	end := absence(r, victim)
-	r.wait(6 * time.Second)
+	r.wait(8 * time.Second)
 	end()
 	r.wait(5 * time.Second)
 }
@@ -89,7 +97,7 @@ func clientsOfAllProtocols() []idleClient {
 func TestAConnectionEndsWithItsLostQueue(t *testing.T) {
 	for name, absence := range absences {
 		t.Run(name, func(t *testing.T) {
-			playApart(t, asUsual, func(r *run, victim, other *host) error {
+			playApart(t, outlasting(name), func(r *run, victim, other *host) error {
 				losers, err := r.listenAt(victim, inMemoryClients()...)
 				worker, workerError := r.listenAt(victim, jobsConsumer())
 				elsewhere, elsewhereError := r.listenAt(other, inMemoryClients()...)
@@ -145,7 +153,10 @@ func (r *run) openAt(h *host) (*amqp091.Connection, *amqp091.Channel, error) {
 func TestALongerGraceKeepsAQueueAndItsMessages(t *testing.T) {
 	for name, absence := range absences {
 		t.Run(name, func(t *testing.T) {
-			longer := func(c *broker.Config) { c.MemoryQueueGrace = 20 * time.Second }
+			longer := func(c *broker.Config) {
+				outlasting(name)(c)
+				c.MemoryQueueGrace = 20 * time.Second
+			}
 			playApart(t, longer, func(r *run, victim, other *host) error { return r.publishDuring(absence, victim, other) })
 		})
 	}
@@ -178,7 +189,11 @@ func TestTheUnackedGraceDecidesWhenAMessageGoesToOthers(t *testing.T) {
 	for name, absence := range absences {
 		for grace, isRequeued := range map[time.Duration]bool{0: true, 3 * time.Second: true, 20 * time.Second: false} {
 			t.Run(fmt.Sprint(name, "/", grace), func(t *testing.T) {
-				playApart(t, func(c *broker.Config) { c.UnackedGrace = grace }, func(r *run, victim, leader *host) error {
+				configure := func(c *broker.Config) {
+					outlasting(name)(c)
+					c.UnackedGrace = grace
+				}
+				playApart(t, configure, func(r *run, victim, leader *host) error {
 					return r.holdDuring(absence, victim, leader, isRequeued)
 				})
 			})
@@ -246,7 +261,7 @@ func (r *run) checkPaused(h *host, want bool) error {
 
 // Regression: a partitioned broker kept its consumers in silence, and accepted new clients.
 func TestAPartitionedBrokerSendsItsClientsAway(t *testing.T) {
-	playApart(t, pausesMinority, func(r *run, victim, other *host) error {
+	playApart(t, asUsual, func(r *run, victim, other *host) error {
 		for _, h := range []*host{victim, other, victim} {
 			if err := r.sendAwayAndReturn(h); err != nil {
 				return err
@@ -275,7 +290,7 @@ func (r *run) sendAwayAndReturn(h *host) error {
 }
 
 func TestAStreamReaderGetsNoCancelBeforeItIsSentAway(t *testing.T) {
-	playApart(t, pausesMinority, func(r *run, victim, _ *host) error {
+	playApart(t, asUsual, func(r *run, victim, _ *host) error {
 		if err := r.Declare("log", stage.Object{"x-queue-type": "stream"}); err != nil {
 			return err
 		}
@@ -291,8 +306,8 @@ func TestAStreamReaderGetsNoCancelBeforeItIsSentAway(t *testing.T) {
 	})
 }
 
-func TestWithoutTheFlagAPartitionedBrokerKeepsItsClients(t *testing.T) {
-	playApart(t, asUsual, func(r *run, victim, _ *host) error {
+func TestAFlagMakesAPartitionedBrokerKeepItsClients(t *testing.T) {
+	playApart(t, keepsClients, func(r *run, victim, _ *host) error {
 		clients, err := r.listenAt(victim, jobsConsumer())
 		r.partitioned(victim)
 		r.wait(30 * time.Second)
@@ -300,8 +315,22 @@ func TestWithoutTheFlagAPartitionedBrokerKeepsItsClients(t *testing.T) {
 	})
 }
 
+// The other broker can't have a majority either, so the clients have no better place.
+func TestTheLastBrokerOfTwoKeepsItsClients(t *testing.T) {
+	p := plan{founders: 2, groups: 1, publishTimeout: 30 * time.Second, syncTime: time.Millisecond}
+	playScene(t, 1, p, func(r *run) {
+		r.playPhases(do((*host).switchOn, r.hosts...), r.awaitHealth, func() error {
+			clients, err := r.listenAt(r.hosts[0], inMemoryClients()...)
+			r.hosts[1].stayDown(10 * time.Second)
+			r.hosts[1].kill()
+			r.wait(20 * time.Second)
+			return errors.Join(err, checkUndisturbed(clients))
+		})
+	})
+}
+
 func TestElectionsAndShortOutagesSendNoClientAway(t *testing.T) {
-	playApart(t, pausesMinority, func(r *run, h, _ *host) error {
+	playApart(t, asUsual, func(r *run, h, _ *host) error {
 		clients, err := r.listenAt(h, clientsOfAllProtocols()...)
 		for _, other := range r.hosts {
 			if other != h {
@@ -323,7 +352,7 @@ func TestElectionsAndShortOutagesSendNoClientAway(t *testing.T) {
 }
 
 func TestAPauseAndADrainDoNotUndoEachOther(t *testing.T) {
-	playApart(t, pausesMinority, func(r *run, h, _ *host) error {
+	playApart(t, asUsual, func(r *run, h, _ *host) error {
 		set := func(state apitypes.Clients) error {
 			return r.APIAt(h.Broker, http.MethodPut, "broker/settings", apitypes.Settings{Clients: state}, nil)
 		}

@@ -46,9 +46,6 @@ const distantEvery = 3
 // other kinds of seeds.
 const movingEvery = 3
 
-// In the seeds that end in pausingDigit, a partitioned broker sends its clients away.
-const pausingDigit = 7
-
 func drawPlan(seed uint64) plan {
 	random := rand.New(rand.NewPCG(seed, 2))
 	p := plan{
@@ -65,9 +62,6 @@ func drawPlan(seed uint64) plan {
 	}
 	if seed%distantEvery == 0 {
 		p.distance = 10 * time.Millisecond
-	}
-	if seed%10 == pausingDigit {
-		p.configure = pausesMinority
 	}
 	if p.founders == 3 {
 		p.joiners = oneOf(random, 0, 0, 0, 1, 1, 2)

@@ -37,7 +37,7 @@ var busy = azure.Annotations{"x-why": "busy"}
 
 func TestAnnotationsOutliveTheLeaderAndAMinorityMakesReceiversReconnect(t *testing.T) {
 	t.Parallel()
-	cluster := bt.StartFormedCluster(t, 3)
+	cluster := bt.StartFormedCluster(t, 3, bt.KeepingClients)
 	leader := cluster.Leader(1)
 	others := cluster.Others(leader)
 	b := cluster.Brokers[others[0]]

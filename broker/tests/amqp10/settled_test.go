@@ -13,7 +13,7 @@ const heartbeat = 0
 
 func TestTheBrokerSettlesAnOutcomeOnlyWhenItIsStored(t *testing.T) {
 	t.Parallel()
-	cluster := bt.StartCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
+	cluster := bt.StartCluster(t, 3, bt.KeepingClients, func(c *broker.Config) { c.Groups = 1 })
 	leader := cluster.PreferredLeader(bt.FirstGroup)
 	old := bt.NewClient(t, cluster.Brokers[leader])
 	old.Declare("q", nil)

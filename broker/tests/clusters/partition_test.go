@@ -153,7 +153,7 @@ func TestAbortedStartDoesNotWarnOfUnfinishedWork(t *testing.T) {
 // Regression: the publish was confirmed, although the other brokers could have declared its queue.
 func TestAPartitionedBrokerDoesNotConfirmThatAMessageHasNoQueue(t *testing.T) {
 	t.Parallel()
-	c := bt.StartCluster(t, 3)
+	c := bt.StartCluster(t, 3, bt.KeepingClients)
 	confirming, committing := bt.NewClient(t, c.Brokers["b1"]), bt.NewClient(t, c.Brokers["b1"])
 	bt.Must(t, confirming.Confirm(false))
 	bt.Must(t, committing.Tx())

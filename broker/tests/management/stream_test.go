@@ -13,7 +13,7 @@ const streamBody = `{"durable":true,"arguments":{"x-queue-type":"stream"}}`
 
 func TestANewClusterHasStreamsWhileAFounderIsMissing(t *testing.T) {
 	t.Parallel()
-	c := bt.NewCluster(t, 3)
+	c := bt.NewCluster(t, 3, func(c *broker.Config) { c.Founders = "majority" })
 	c.Start("b1", "b2")
 	b := c.Brokers["b1"]
 	bt.Request(t, b, bt.Guest, "PUT", "queues/%2f/s", streamBody, 201)

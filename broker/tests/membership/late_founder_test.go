@@ -16,6 +16,7 @@ func TestALateFounderWithMoreGroupsFollowsTheCluster(t *testing.T) {
 	t.Parallel()
 	const groups = 5
 	c := bt.NewCluster(t, 4, func(c *broker.Config) {
+		c.Founders = "majority"
 		if c.Name == "b4" {
 			c.Groups = groups
 		}

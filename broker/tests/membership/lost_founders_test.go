@@ -128,7 +128,7 @@ func TestFoundersThatLostTheirDisksWaitToBeReplaced(t *testing.T) {
 		founders, joiners  int
 		hasNATS, growsList bool
 	}{
-		{name: "all three founders", rule: "all", founders: 3, joiners: 4},
+		{name: "all three founders", founders: 3, joiners: 4},
 		{name: "external NATS", founders: 2, joiners: 3, hasNATS: true},
 		{name: "a list of one", founders: 1, joiners: 2},
 		{name: "a list of one that needs all", rule: "all", founders: 1, joiners: 2},

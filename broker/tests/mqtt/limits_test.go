@@ -220,7 +220,7 @@ func TestStoppedClientsAreDisconnectedAndKeepTheirSessions(t *testing.T) {
 }
 
 func TestAcknowledgementsNeedAMajority(t *testing.T) {
-	c := startCluster(t)
+	c := startCluster(t, bt.KeepingClients)
 	b := c.at(1)
 	s, clients := b.connect(persistent+"s").Subscribe("t:2"), []*mqtttest.Client{b.clean(), b.connect(persistent + "p"), b.connect(persistent + "r")}
 	clients[2].Send("PUBLISH topic=t qos=2 id=1")

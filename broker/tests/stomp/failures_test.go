@@ -175,7 +175,7 @@ func TestAMessageThatCrossesTheErrorIsStored(t *testing.T) {
 
 func TestClientsOutliveTheLeaderAndReceiptsNeedAMajority(t *testing.T) {
 	t.Parallel()
-	cluster := bt.StartCluster(t, 3, listen)
+	cluster := bt.StartCluster(t, 3, listen, bt.KeepingClients)
 	leader := cluster.PreferredLeader(bt.FirstGroup)
 	mirrors := cluster.Others(leader)
 	b := served{cluster.Brokers[mirrors[0]], t}
@@ -214,7 +214,7 @@ func TestClientsOutliveTheLeaderAndReceiptsNeedAMajority(t *testing.T) {
 
 func TestAMessageWithoutAMajorityGetsAnErrorInTheEnd(t *testing.T) {
 	t.Parallel()
-	cluster := bt.StartCluster(t, 3, listen, func(c *broker.Config) { c.PublishTimeout = time.Second })
+	cluster := bt.StartCluster(t, 3, listen, bt.KeepingClients, func(c *broker.Config) { c.PublishTimeout = time.Second })
 	leader := cluster.PreferredLeader(bt.FirstGroup)
 	c := served{cluster.Brokers[leader], t}.login()
 	c.Do("SUBSCRIBE id:s destination:/queue/q")

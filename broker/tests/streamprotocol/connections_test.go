@@ -183,7 +183,7 @@ func TestASilentClientGetsHeartbeatsAndIsClosed(t *testing.T) {
 
 func TestWithoutAMajorityAPublishFailsUnlessItsProducerHasAName(t *testing.T) {
 	t.Parallel()
-	cluster := bt.StartFormedCluster(t, 3, listen, func(c *broker.Config) { c.PublishTimeout = time.Second })
+	cluster := bt.StartFormedCluster(t, 3, listen, bt.KeepingClients, func(c *broker.Config) { c.PublishTimeout = time.Second })
 	leader := cluster.PreferredLeader(bt.FirstGroup)
 	c := served{cluster.Brokers[leader], t}.publisher()
 	named := served{cluster.Brokers[leader], t}.login("guest")

@@ -26,7 +26,7 @@ type wired struct {
 func startWired(t *testing.T, leader string) *wired {
 	t.Helper()
 	t.Parallel()
-	c := &wired{Cluster: bt.NewCluster(t, 3, listen), t: t}
+	c := &wired{Cluster: bt.NewCluster(t, 3, listen, bt.KeepingClients), t: t}
 	for name, config := range c.Configs {
 		config.Cluster = maps.Clone(config.Cluster)
 		for peer, address := range config.Cluster {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -64,6 +65,8 @@ type statusAnswer struct {
 	LinksDown []apitypes.Link `json:"links_down,omitempty"`
 	// WaitsForRoom is nil unless some queues keep messages for which other queues have no room.
 	WaitsForRoom *apitypes.Attention `json:"waits_for_room,omitempty"`
+	// NotReady says why a broker that has no cluster yet waits, and how to go on.
+	NotReady string `json:"not_ready,omitempty"`
 }
 
 // statusView is a broker's view of itself and its cluster.
@@ -96,6 +99,9 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 			return nil, err
 		}
 	}
+	if v.cluster != nil && v.cluster.FormatLevel == 0 { // The level is the first thing that a new cluster stores.
+		v.raw.NotReady = whyNotReady(ctx, a)
+	}
 	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
 	v.raw.WaitsForRoom = fetchWaitingQueues(ctx, a)
@@ -105,6 +111,14 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 		}
 	}
 	return v, nil
+}
+
+// whyNotReady returns the reason that the broker's readiness check gives, or "".
+func whyNotReady(ctx context.Context, a *api.Client) string {
+	if unready, is := errors.AsType[*api.ProbeError](a.Probe(ctx, "/readyz")); is && unready.Status == http.StatusServiceUnavailable {
+		return unready.Reason
+	}
+	return ""
 }
 
 // uncounted returns the running brokers that didn't answer the queried broker. The overview does not
@@ -139,6 +153,9 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 	}
 	if err == nil && !c.Bool("json") {
 		p := &ui.Lines{W: w}
+		if v.raw.NotReady != "" {
+			p.Line("\nNot ready    %s", ui.StyleOf(w).Alarm(v.raw.NotReady))
+		}
 		printMQTT(p, ui.StyleOf(w), v.raw.MQTT)
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
 		printWaitingQueues(p, ui.StyleOf(w), v.raw.WaitsForRoom)

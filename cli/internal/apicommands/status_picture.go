@@ -79,6 +79,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	if !hasMajority(v.cluster) {
 		alarm("No majority can be reached from here: nothing is confirmed")
 	}
+	if v.raw.NotReady != "" {
+		alarm("Not ready: %s", v.raw.NotReady)
+	}
 	if v.cluster.Paused {
 		alarm("%s", pausedText(v.cluster))
 	}

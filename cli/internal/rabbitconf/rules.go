@@ -61,7 +61,7 @@ func definitionsPath(t *translator, s Setting) {
 // pausesMinority translates the handling of network partitions. No mode discards the data of either side.
 func pausesMinority(mode string) (string, string) {
 	if mode != "pause_minority" {
-		return "", "brokers without a majority wait, and lose nothing that was confirmed; pause_minority would also send their clients away"
+		return "", "a broker without a majority can't serve its clients, so it sends them away; --pause-minority=false keeps them waiting"
 	}
 	return "true", ""
 }

@@ -235,7 +235,7 @@ func TestAPluginThatIsEnabledDuringTheStartRuns(t *testing.T) {
 	n := prepareNode(t, "", stompKey)
 	backbone, err := freeport.Addresses(2)
 	testsupport.Must(t, err)
-	flags := []string{"serve", "--amqp", "-", "--http", "127.0.0.1:0", "--founders", "all", "--cluster", "a=" + backbone[0] + ",b=" + backbone[1]}
+	flags := []string{"serve", "--amqp", "-", "--http", "127.0.0.1:0", "--cluster", "a=" + backbone[0] + ",b=" + backbone[1]}
 	first := clitest.Start(t, append(flags, "--name", "a")...)
 	first.Stderr.WaitFor(t, "clients are refused")
 	run(t, "rabbitmq-plugins enable rabbitmq_stomp").Want(t, exit.OK)

@@ -189,7 +189,7 @@ func placementFlags() []cli.Flag {
 func foundingFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{
-			Name: "founders", EnvVars: envName("founders"), DefaultText: "majority; all with --discover",
+			Name: "founders", EnvVars: envName("founders"), DefaultText: "all",
 			Usage: "`WHICH` listed brokers must run to found a cluster: all, or majority, which can found a second cluster after lost disks",
 		},
 		&cli.StringFlag{
@@ -207,11 +207,11 @@ func foundingFlags() []cli.Flag {
 func partitionFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{
-			Name: "pause-minority", EnvVars: envName("pause-minority"),
-			Usage: "while this broker can't reach a majority, close its clients' connections and refuse new ones, so that they use other brokers",
+			Name: "pause-minority", EnvVars: envName("pause-minority"), DefaultText: "true, except in a cluster of two",
+			Usage: "while this broker can't reach a majority, close its clients' connections and refuse new ones, so that they use other brokers; =false keeps them waiting",
 		},
 		&cli.DurationFlag{
-			Name: "memory-queue-grace", EnvVars: envName("memory-queue-grace"), Value: 2 * time.Second,
+			Name: "memory-queue-grace", EnvVars: envName("memory-queue-grace"), DefaultText: "65s; 5s for temporary queues; 2s after a crash",
 			Usage: "delete the in-memory queues of a broker that is unreachable for `TIME`; give each broker the same value",
 		},
 		&cli.DurationFlag{
@@ -290,7 +290,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"), NATSCreds: c.String("nats-creds"), NATSNKey: c.String("nats-nkey"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
-		PauseMinority: c.Bool("pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
+		PauseMinority: givenBool(c, "pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
 		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
 		DefaultQueueType: cmdline.Keyword(c, "default-queue-type"), ClusterName: c.String("cluster-name"),
 		Founders: cmdline.Keyword(c, "founders"), Discover: c.String("discover"), ClusterSize: c.Int("cluster-size"),
@@ -406,6 +406,14 @@ func parseCluster(list string) (map[string]string, error) {
 	return brokers, nil
 }
 
+// givenBool returns a flag's value, or nil if the flag is not set.
+func givenBool(c *cli.Context, flag string) *bool {
+	if !c.IsSet(flag) {
+		return nil
+	}
+	return new(c.Bool(flag))
+}
+
 // checkServe rejects unknown keywords, and zero values that the broker would treat as unset. The
 // broker checks the rest itself.
 func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
@@ -413,7 +421,7 @@ func checkServe(c *cli.Context, config *broker.Config) (errs []error) {
 	if n, err := strconv.Atoi(config.AckQuorum); err != nil || n < 1 {
 		errs = append(errs, oneOf("ack-quorum", config.AckQuorum, "leader", "majority", "all", "1"))
 	}
-	for _, flag := range []string{"fsync-interval", "stop-timeout", "http-session-time", "memory-queue-grace"} {
+	for _, flag := range []string{"fsync-interval", "stop-timeout", "http-session-time"} {
 		if c.IsSet(flag) && c.Duration(flag) <= 0 {
 			errs = append(errs, badFlag(flag, "--%s %v: must be above 0", flag, c.Duration(flag)))
 		}

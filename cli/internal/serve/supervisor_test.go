@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -89,8 +90,9 @@ func TestABrokerThatWaitsForOthersFeedsTheWatchdog(t *testing.T) {
 	next := supervise(t)
 	p := serveWithoutMajority(t)
 	const waits = "STATUS=clients have to wait: b1 has no majority of the brokers: it can't reach b2, b3"
+	whomItWaitsFor := regexp.MustCompile(`; this broker has no data.*`)
 	for _, want := range []string{statusStarting, "READY=1\n" + waits, waits + "\nWATCHDOG=1", waits + "\nWATCHDOG=1"} {
-		if got := next(); got != want {
+		if got := whomItWaitsFor.ReplaceAllString(next(), ""); got != want {
 			t.Fatalf("the supervisor got %q, want %q", got, want)
 		}
 	}

@@ -136,7 +136,7 @@ var applied = []Row{
 		Note: "`--discover` and `--cluster-size`, for Kubernetes and DNS",
 	},
 	{keys: "distribution.listener.{interface,port_range.min}", Note: "`--backbone`", Security: true},
-	{keys: "cluster_partition_handling", Note: "`--pause-minority`. In every mode, brokers without a majority wait"},
+	{keys: "cluster_partition_handling", Note: "`--pause-minority`, which is the default. Other modes have no effect"},
 
 	// The log, the page and events
 	{keys: "log.{console,file,default}.level", Note: "`--log-level`"},

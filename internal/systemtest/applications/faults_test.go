@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -15,15 +14,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// pauseTime is longer than the cluster keeps a paused broker's queues in memory and its unacked
+// pauseTime is longer than the cluster keeps a paused broker's exclusive queues and its unacked
 // messages, but shorter than most clients wait for a heartbeat.
 const pauseTime = 7 * time.Second
-
-func TestMain(m *testing.M) {
-	// Unlike the flag, the variable lets the suite run with a release that lacks the setting.
-	os.Setenv("MIRRORMQ_PAUSE_MINORITY", "true")
-	m.Run()
-}
 
 // Each fault strikes the broker to which the worker is connected at that time. But for the pause, it
 // lasts until the programs work again without that broker.

@@ -127,10 +127,13 @@ func (s *site) awaitWithin(limit time.Duration, what string, holds func() bool, 
 	}))
 }
 
+// silenceGrace is how long the programs may have to wait for a queue in the memory of a silent broker.
+const silenceGrace = 65 * time.Second
+
 // awaitUnderLoad sends one job after the other until a condition holds.
 func (s *site) awaitUnderLoad(what string, holds func() bool) {
 	s.t.Helper()
-	s.await(what, func() bool {
+	s.awaitWithin(silenceGrace+wait.Patience, what, func() bool {
 		if s.isAnswered() && time.Since(s.offered) >= pace {
 			s.offer()
 		}

@@ -20,7 +20,9 @@ func TestAReceiverOfAMQP10RecoversFromTheLossOfItsQueue(t *testing.T) {
 	for _, fault := range []Fault{Killed, Stopped, restarted} {
 		t.Run(fault.Name, func(t *testing.T) {
 			t.Parallel()
-			r := startBrokers(t, directory(t), 3)
+			config := oneGroup(directory(t), 3)
+			config.Direct = true // Behind a wire, a killed broker is only silent.
+			r := startConfig(t, config)
 			ctx, cancel := context.WithTimeout(r.ctx, wait.Patience)
 			defer cancel()
 			connect := func(b *Broker) *azure.Session {

@@ -136,7 +136,7 @@ func TestDevicesOfALostBrokerLeaveTheirWills(t *testing.T) {
 		r.must(fault.Strike(r.ctx, r.cluster, victim))
 		watcher.Receive("payload=" + victim.Name)
 		if fault.Name == Partitioned.Name {
-			device.ExpectClosed("0x83")
+			device.ExpectClosed("0x8b")
 		}
 		r.connect(well, fields, "present=1").Disconnect()
 		r.must(fault.Mend(r.ctx, r.cluster, victim))

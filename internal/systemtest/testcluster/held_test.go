@@ -15,10 +15,11 @@ import (
 
 // Regression test: a leader that had lost all its peers requeued the messages that the peers' clients
 // held. The requeue entries were committed when the links came back, so clients of healthy brokers got
-// their messages twice. The same bug deleted the in-memory queues of healthy brokers.
+// their messages twice. The same bug deleted the in-memory queues of healthy brokers. By default, the
+// clients would be sent away after 3 s.
 func TestClientsKeepUnackedMessagesWhenAllLinksBreak(t *testing.T) {
 	const queue, messages = "held", 10
-	r := startBrokers(t, directory(t), 3)
+	r := startBrokers(t, directory(t), 3, "--pause-minority=false")
 	c := r.cluster
 	publisher := r.session(c.Brokers[0])
 	_, err := publisher.QueueDeclare(queue, true, false, false, false, nil)

@@ -117,6 +117,8 @@ func (s *State) Readiness() error {
 	switch {
 	case err != nil && s.Paused():
 		return fmt.Errorf("%w; it refuses clients until it is back", err)
+	case err != nil && s.Cluster().Founding.IsActive(): // Only the founding's reason says how to go on.
+		return fmt.Errorf("%w; %v", err, *s.notReadyReason.Load())
 	case err != nil:
 		return err
 	case !s.Ready():

@@ -17,6 +17,7 @@
 //	member.go          reacting to changes of the member list
 //	replicas.go          opening and dropping this broker's replicas of queue groups
 //	lost_queues.go     deleting the in-memory queues of an unreachable broker
+//	port_watch.go      telling a broker that has crashed from a silent one
 //	removal.go         learning that this broker was removed
 //	takeover.go        learning that a standby was promoted
 //	former_site.go     telling empty brokers at the lost site of that promotion

@@ -76,7 +76,7 @@ func (m *Member) Found(ctx context.Context, f Founding) error {
 			return m.foundNew()
 		case !f.NeedsAll && e.isUnopposed() && e.hasMajority() && time.Since(began) >= f.Patience:
 			m.Logger.Warn("founding a cluster without some listed brokers: if one of them has data, there are two clusters now",
-				"missing", e.after.Missing, "to prevent it", "--founders all")
+				"missing", e.after.Missing, "allowed by", "--founders majority")
 			return m.foundNew()
 		case timer.hasFired && e.lacksAnswers():
 			f.Waits(e.answers.whyWait(e.after.Missing))

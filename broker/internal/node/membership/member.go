@@ -38,7 +38,8 @@ type Config struct {
 	// KeepMembers persists the member list for the next start.
 	KeepMembers func(*memberlist.Members) error
 	Logger      *slog.Logger
-	// MemoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted.
+	// MemoryQueueGrace is how long a broker may be unreachable before its in-memory queues are deleted. With 0,
+	// that depends on the queue: see lost_queues.go.
 	MemoryQueueGrace time.Duration
 }
 

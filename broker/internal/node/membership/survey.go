@@ -90,13 +90,17 @@ func (s survey) findsEmptyMajority(others []string) bool {
 	return empty > (len(others)+1)/2
 }
 
+// foundingHint tells an operator how to go on while listed brokers are missing.
+const foundingHint = "start all listed brokers, with the same list and the same secret, and check the network; " +
+	"if this broker should have data, mount its volume; " +
+	`to found a new cluster without some brokers, start the others with --founders majority: see "Founding" under "Clusters" in the manual`
+
 // whyWait returns the reason for a wait, given the listed brokers that have not agreed.
 func (s survey) whyWait(missing []string) string {
 	if len(missing) == 0 {
 		return "this broker founds no cluster while other pods of its Service don't answer: " + strings.Join(s.unknown, ", ")
 	}
-	hint := cmp.Or(s.refusal, `if they run, check the network, and that all have the same list of brokers and the same secret: see "Founding" under "Clusters" in the manual`)
-	return "this broker has no data, and founds no cluster without " + strings.Join(missing, ", ") + "; " + hint
+	return "this broker has no data, and founds no cluster without " + strings.Join(missing, ", ") + "; " + cmp.Or(s.refusal, foundingHint)
 }
 
 func (m *Member) answerSurvey(r joinRequest) *standing {

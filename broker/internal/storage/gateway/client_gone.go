@@ -38,8 +38,7 @@ func (c *Client) EndGone() {
 		c.mu.Unlock()
 		return
 	}
-	unconfirmed, calls := c.mu.submissions.takeAll(), c.mu.calls.takeAll()
-	cancelled := c.mu.consumers.all
+	lost := lostRequests{submissions: c.mu.submissions.takeAll(), calls: c.mu.calls.takeAll(), consumers: c.mu.consumers.all}
 	c.mu.consumers = consumerTable{}
 	// The unacked messages were lost with the group, so forget them and their receivers.
 	for id, ch := range c.mu.channels {
@@ -48,20 +47,61 @@ func (c *Client) EndGone() {
 		c.mu.channels.forgetClosed(id)
 	}
 	c.mu.Unlock()
-	for _, s := range unconfirmed {
-		if s != nil { // A completed submission leaves nil in the list.
+	lost.end(c)
+}
+
+// TakeDeleted is for an unreachable in-memory group of which only some queues are deleted so far. It takes the
+// requests and consumers that concern only those queues. The returned function ends them as EndGone does, and must
+// be called without a lock. REQUIRES: the topology is locked, so that the results of isRegistered hold.
+func (c *Client) TakeDeleted(isRegistered func(entry.QueueID) bool) (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.err != nil || c.mu.state != disconnected {
+		return func() {}
+	}
+	isDeleted := func(q entry.QueueID) bool { return q != 0 && !isRegistered(q) }
+	lost := lostRequests{calls: make(map[uint64]*call), consumers: make(map[queue.ConsumerID]*consumer)}
+	lost.submissions = c.mu.submissions.takeIf(func(s *Submission) bool {
+		return !queue.NamesQueue(s.Ops, isRegistered) && queue.NamesQueue(s.Ops, isDeleted)
+	})
+	for n, w := range c.mu.calls.all {
+		if isDeleted(w.queue) {
+			lost.calls[n] = w
+			c.mu.calls.remove(n)
+		}
+	}
+	for id, f := range c.mu.consumers.all {
+		if isDeleted(f.Queue) {
+			lost.consumers[id] = f
+			c.mu.consumers.remove(id)
+		}
+	}
+	return func() { lost.end(c) }
+}
+
+// lostRequests holds the requests and consumers whose queues were lost with their broker.
+type lostRequests struct {
+	submissions []*Submission // a completed submission leaves nil in the list
+	calls       map[uint64]*call
+	consumers   map[queue.ConsumerID]*consumer
+}
+
+// end completes the requests, and cancels the consumers. REQUIRES: c.mu is not held.
+func (l lostRequests) end(c *Client) {
+	for _, s := range l.submissions {
+		if s != nil {
 			s.end(raftgroup.Outcome{Gone: true})
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(calls)) {
-		w := calls[n]
-		delete(cancelled, w.message.Consumer.ID) // A consumer with a pending attach or detach gets an answer, not a cancel.
+	for _, n := range slices.Sorted(maps.Keys(l.calls)) {
+		w := l.calls[n]
+		delete(l.consumers, w.message.Consumer.ID) // A consumer with a pending attach or detach gets an answer, not a cancel.
 		w.answer(c, NewReply(queue.ErrNoQueue))
 	}
-	for _, id := range slices.Sorted(maps.Keys(cancelled)) {
+	for _, id := range slices.Sorted(maps.Keys(l.consumers)) {
 		// The argument true says that no leader has reported a deletion. The connection then treats the queue as
 		// lost, not as deleted.
-		if f := cancelled[id]; !f.detached {
+		if f := l.consumers[id]; !f.detached {
 			f.to.Cancelled(id, true)
 		}
 	}

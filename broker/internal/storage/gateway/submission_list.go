@@ -38,6 +38,18 @@ func (l *submissionList) takeAll() []*Submission {
 	return all
 }
 
+// takeIf removes and returns the chosen submissions.
+func (l *submissionList) takeIf(isChosen func(*Submission) bool) (taken []*Submission) {
+	for i, s := range l.unconfirmed {
+		if s != nil && isChosen(s) {
+			taken = append(taken, s)
+			l.unconfirmed[i] = nil
+		}
+	}
+	l.trim()
+	return taken
+}
+
 // trim drops completed submissions from the front of l.unconfirmed.
 func (l *submissionList) trim() {
 	n := 0

@@ -24,23 +24,23 @@ type MemoryQueues struct {
 // DeleteMemoryQueues unregisters a broker's in-memory queues, except those of the broker process
 // with the given boot id. Each of the other queues was lost when the process that held it ended.
 func (m *MemoryQueues) DeleteMemoryQueues(ctx context.Context, broker string, boot uint64) error {
-	return m.deleteMemoryQueues(ctx, m.layout.VolatileGroup(broker), boot, topology.Fence{})
+	return m.deleteMemoryQueues(ctx, m.layout.VolatileGroup(broker), topology.Fence{}, func(q *topology.Queue) bool { return q.Boot != boot })
 }
 
-// DeleteLostQueues unregisters all queues of a lost broker's in-memory group. The topology's leader calls it with
+// DeleteLostQueues unregisters the chosen queues of a lost broker's in-memory group. The topology's leader calls it with
 // its own raft term when it can't reach that broker. The ops have no effect in a later term, because the broker may
 // have reached that term's leader.
-func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID, term uint64) error {
-	return m.deleteMemoryQueues(ctx, group, 0, topology.TermFence(term))
+func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID, term uint64, isLost func(*topology.Queue) bool) error {
+	return m.deleteMemoryQueues(ctx, group, topology.TermFence(term), isLost)
 }
 
-// deleteMemoryQueues unregisters a group's queues while the fence holds. It keeps the queues with the given boot
-// id, so 0 keeps none.
-func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, boot uint64, fence topology.Fence) error {
+// deleteMemoryQueues unregisters the chosen queues of a group while the fence holds. It costs O(all queues), unless
+// the group has none.
+func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, fence topology.Fence, isLost func(*topology.Queue) bool) error {
 	var gone []*topology.Queue
 	m.topology.View(func(s *topology.State) {
 		if s.Registry().QueuesIn(group) > 0 {
-			gone = slices.DeleteFunc(s.Registry().All(), func(q *topology.Queue) bool { return q.Group != group || q.Boot == boot })
+			gone = slices.DeleteFunc(s.Registry().All(), func(q *topology.Queue) bool { return q.Group != group || !isLost(q) })
 		}
 	})
 	for part := range slices.Chunk(gone, maxUnregistered) {
@@ -56,20 +56,28 @@ func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.Group
 	return nil
 }
 
-// GiveUpIfEmpty ends the requests that wait for a lost broker's in-memory group. It returns false, and lets them
-// wait, if a queue of that group is still registered.
+// GiveUpIfEmpty ends the requests that wait for the deleted queues of a lost broker's in-memory group. If no queue is
+// left, it gives the whole group up, and returns true.
 func (m *MemoryQueues) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
 	client := m.gateways.Get(group)
+	endRequests := client.EndGone
+	// Decide under the topology's lock, so that no queue can be registered after the check.
 	m.topology.View(func(s *topology.State) {
 		isEmpty = s.Registry().QueuesIn(group) == 0
 		if isEmpty {
-			// Mark the group under the topology's lock, so that no queue can be registered after the check.
 			client.MarkGone()
+		} else {
+			endRequests = client.TakeDeleted(func(id entry.QueueID) bool { return s.QueueByID(id) != nil })
 		}
 	})
-	// If the group is marked, this call completes its requests as if their queues were deleted.
-	client.EndGone()
+	endRequests()
 	return isEmpty
+}
+
+// Count returns the number of a group's queues.
+func (m *MemoryQueues) Count(group entry.GroupID) (n int) {
+	m.topology.View(func(s *topology.State) { n = s.Registry().QueuesIn(group) })
+	return n
 }
 
 // Revive undoes GiveUpIfEmpty for the groups of newly registered queues. Such a queue shows that the lost broker is
