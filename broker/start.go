@@ -111,7 +111,7 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 	if err := b.founder.awaitRoomToRejoin(ctx, b.alarms.DiskRoom); err != nil {
 		return err
 	}
-	transition, err := b.openTransition()
+	transition, err := openTransition(&b.config, b.logger)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Run(ticker.run)
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
-	b.life.Run(b.endPlainText)
+	b.life.Run(func(ctx context.Context) { endPlainText(ctx, b.metadata, b.endpoint.Config().Transition) })
 	b.life.Run(b.room.Run)
 	b.life.Run(b.deadLetters.Run)
 	b.links = b.startLinks()

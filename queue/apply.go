@@ -183,7 +183,7 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 	case Configure:
 		return m.applyConfigure(q, op, fx)
 	case BodySizes:
-		q.applyBodySizes(op.sizes)
+		applyBodySizes(q, op.sizes)
 		fx.measured = append(fx.measured, q.id)
 		m.current.touch(q, fx)
 	case NoteConsumer:

@@ -24,7 +24,7 @@ const unmeasuredDelayed = math.MaxUint32
 
 // followByteLimit makes the recorded sizes fit the next settings. It takes O(messages) time if the byte limit is
 // added or removed, or if the queue becomes Revised. REQUIRES: q still has its old settings.
-func (q *queueState) followByteLimit(next *Settings) {
+func followByteLimit(q *queueState, next *Settings) {
 	before := &q.settings
 	switch {
 	case !next.LimitsBytes:
@@ -32,7 +32,7 @@ func (q *queueState) followByteLimit(next *Settings) {
 		q.bodySizes = nil
 	case before.LimitsBytes && before.Revised == next.Revised:
 	case next.Revised:
-		q.forgetEstimates()
+		forgetEstimates(q)
 	default:
 		q.messages.each(0, func(id uint64, r record) bool {
 			q.addBodySize(id, r.size)
@@ -43,7 +43,7 @@ func (q *queueState) followByteLimit(next *Settings) {
 
 // forgetEstimates makes each message unmeasured whose size may be an estimate. A move may have added an origin to the
 // content since the estimate.
-func (q *queueState) forgetEstimates() {
+func forgetEstimates(q *queueState) {
 	if q.bodySizes != nil {
 		q.messages.each(0, func(id uint64, r record) bool {
 			if head := r.size - q.bodySizeOf(id); head == 0 || head == uint32(entry.OriginSize) {
@@ -68,10 +68,10 @@ func (q *queueState) forgetEstimates() {
 // HasUnmeasured reports whether a queue exists, and its byte limit counts too few bytes.
 func HasUnmeasured(m *Machine, id entry.QueueID) bool {
 	q := m.queues.find(id)
-	return q != nil && q.hasUnmeasured()
+	return q != nil && hasUnmeasured(q)
 }
 
-func (q *queueState) hasUnmeasured() bool {
+func hasUnmeasured(q *queueState) bool {
 	measured := 0
 	if q.bodySizes != nil {
 		measured = q.bodySizes.live
@@ -81,7 +81,7 @@ func (q *queueState) hasUnmeasured() bool {
 }
 
 // contentBytes returns the size of the contents of all messages, including the delayed ones.
-func (q *queueState) contentBytes() uint64 {
+func contentBytes(q *queueState) uint64 {
 	if q.delayed == nil {
 		return q.bytes
 	}
@@ -89,7 +89,7 @@ func (q *queueState) contentBytes() uint64 {
 }
 
 // isUnmeasured reports whether the queue has this message, and it is unmeasured. REQUIRES: the queue has a byte limit.
-func (q *queueState) isUnmeasured(id uint64) bool {
+func isUnmeasured(q *queueState, id uint64) bool {
 	if id < uint64(FirstDelayed) {
 		return q.has(id) && (q.bodySizes == nil || q.bodySizes.lacks(id))
 	}
@@ -115,12 +115,12 @@ const maxMeasured, maxMeasuredBytes = 4096, 4 << 20
 // further call, the sizes of the returned messages must be applied.
 func (u *Unmeasured) Next(m *Machine) (list []Message, more bool) {
 	q := m.queues.find(u.Queue)
-	if q == nil || !q.hasUnmeasured() {
+	if q == nil || !hasUnmeasured(q) {
 		return nil, false
 	}
 	looked, bytes := 0, uint64(0)
 	look := func(one Message) bool {
-		if q.isUnmeasured(uint64(one.ID)) {
+		if isUnmeasured(q, uint64(one.ID)) {
 			list = append(list, one)
 			bytes += uint64(one.Ref.Size)
 		}
@@ -170,10 +170,10 @@ func readBodySizes(r *varint.Reader) (sizes []BodySize) {
 }
 
 // applyBodySizes applies the op BodySizes.
-func (q *queueState) applyBodySizes(sizes []BodySize) {
+func applyBodySizes(q *queueState, sizes []BodySize) {
 	for _, s := range sizes {
 		switch id := uint64(s.Message); {
-		case !q.settings.LimitsBytes || !q.isUnmeasured(id):
+		case !q.settings.LimitsBytes || !isUnmeasured(q, id):
 		case s.Message < FirstDelayed:
 			q.addBodySize(id, s.Size)
 		default:

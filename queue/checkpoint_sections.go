@@ -119,7 +119,7 @@ func (m *Machine) restoreSections(in *blockReader, q *queueState) {
 		case sectionRaisedLimits:
 			q.raised.restore(in)
 		case sectionStreamJumps:
-			q.restoreJumps(in)
+			restoreJumps(q, in)
 		default:
 			in.fail("tag of a section")
 		}

@@ -120,8 +120,8 @@ func dropsForRelease(q *queueState, id entry.MessageID) bool {
 		details, _ := q.delayed.details.get(uint64(id))
 		after.bytes += uint64(details.bodySizeOr(r.size))
 	}
-	if q.hasUnmeasured() {
-		after.bytes = q.contentBytes()
+	if hasUnmeasured(q) {
+		after.bytes = contentBytes(q)
 	}
 	return q.settings.ExpiresAtOnce() || q.raised.exceededBy(&q.settings, after)
 }

@@ -236,7 +236,7 @@ func (d *Dispatcher) NotReady(q entry.QueueID) (unready []entry.Range) {
 
 // Leaving returns the messages of a queue that only await their Settle op, for AppendDeleteEmpty. Unlike NotReady, it
 // omits the messages that a client holds or that Claim has reserved, because those may come back.
-func (d *Dispatcher) Leaving(q entry.QueueID) (ids []entry.Range) {
+func Leaving(d *Dispatcher, q entry.QueueID) (ids []entry.Range) {
 	if dq := d.find(q); dq != nil {
 		dq.owners.each(0, func(id uint64, owner uint32) bool {
 			if isSettling(owner) && owner != settlingAs(figures.Moved) {

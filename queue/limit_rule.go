@@ -97,8 +97,8 @@ func (s *streamState) isFull(limits StreamSettings) bool {
 // a body is unmeasured, the whole contents count, so that a tool leaves enough room.
 func heldBy(q *queueState) totals {
 	delayed := q.delayedTotals()
-	if q.hasUnmeasured() {
-		return totals{uint64(q.messages.live) + delayed.messages, q.contentBytes()}
+	if hasUnmeasured(q) {
+		return totals{uint64(q.messages.live) + delayed.messages, contentBytes(q)}
 	}
 	return totals{uint64(q.messages.live) + delayed.messages, q.bodyBytes + delayed.bytes}
 }
@@ -114,7 +114,7 @@ func (r *raisedLimits) raise(q *queueState) { r.raiseTo(&q.settings, heldBy(q)) 
 // raiseForDue makes room for a message that has just become due, but not for those that are still delayed.
 func (r *raisedLimits) raiseForDue(q *queueState) {
 	held := totals{uint64(q.messages.live), q.bodyBytes}
-	if q.hasUnmeasured() {
+	if hasUnmeasured(q) {
 		held.bytes = q.bytes
 	}
 	r.raiseTo(&q.settings, held)

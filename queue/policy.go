@@ -51,7 +51,7 @@ func (m *Machine) applyConfigure(q *queueState, op *Op, fx *Effects) error {
 	if next.Expires != before.Expires || next.MessageTTL != before.MessageTTL {
 		m.entries.freezeExpiries(q)
 	}
-	q.followByteLimit(&next)
+	followByteLimit(q, &next)
 	// Forget the deduplication keys that have no meaning under the new settings.
 	q.forgetObsoleteKeys(next.Deduplication)
 	q.raised.follow(&before, &next)

@@ -267,12 +267,12 @@ func (sw *streamWriter) place(q *queueState, c chunks.Chunk, fx *Effects) {
 		}
 	}
 	s.lastChunk = c.First()
-	q.addChunk(c, to, fx)
+	addChunk(q, c, to, fx)
 	sw.trim(q, fx)
 }
 
 // addChunk adds a chunk to a segment, which is the stream's last one or a new one.
-func (q *queueState) addChunk(c chunks.Chunk, to chunks.Segment, fx *Effects) {
+func addChunk(q *queueState, c chunks.Chunk, to chunks.Segment, fx *Effects) {
 	s := q.stream
 	to.Next, to.Newest = c.Next(), c.Time()
 	to.Chunks++
@@ -389,6 +389,6 @@ func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
 	offset, hasOffset := s.offsets[name]
 	producer, hasSequence := s.producers[name]
 	info.Offset, info.HasOffset, info.Sequence, info.HasSequence = offset.value, hasOffset, producer.value, hasSequence
-	info.Turn, info.LacksRoom, info.Jumps = s.turns[name].value, q.lacksRoomFor([]byte(name)), s.jumps
+	info.Turn, info.LacksRoom, info.Jumps = s.turns[name].value, lacksRoomFor(q, []byte(name)), s.jumps
 	return info, true
 }

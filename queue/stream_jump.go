@@ -14,7 +14,7 @@ func JumpStreams(m *Machine, queues []entry.QueueID) []chunks.Change {
 	var fx Effects
 	for _, id := range queues {
 		if q := m.queues.find(id); q != nil && q.stream != nil {
-			q.jump(&fx)
+			jump(q, &fx)
 		}
 	}
 	return fx.Streams
@@ -33,14 +33,14 @@ func (s *streamState) hasOnlyJumped() bool { return s.jumps != "" && s.jumps.Mes
 
 // jump leaves out a stream's next offsets. The jump's chunk joins the last segment, even if that is full, and has the
 // time of the chunk before it. So a jump neither makes retention remove a message, nor keeps one longer.
-func (q *queueState) jump(fx *Effects) {
+func jump(q *queueState, fx *Effects) {
 	s := q.stream
 	s.jumps = s.jumps.With(s.Next)
 	if len(s.Segments) == 0 {
 		s.Next += chunks.JumpSize
 		return
 	}
-	q.addChunk(chunks.Jump(s.Next, s.newest()), s.Segments[len(s.Segments)-1], fx)
+	addChunk(q, chunks.Jump(s.Next, s.newest()), s.Segments[len(s.Segments)-1], fx)
 }
 
 // jumpsSection is the checkpoint section for a stream's jumps.
@@ -57,7 +57,7 @@ func (s jumpsSection) append(out *blockWriter, b []byte) []byte {
 	return b
 }
 
-func (q *queueState) restoreJumps(in *blockReader) {
+func restoreJumps(q *queueState, in *blockReader) {
 	s, n := q.stream, in.uvarint()
 	if s == nil || n == 0 {
 		in.fail("section of a stream")

@@ -38,7 +38,7 @@ type ForgottenOffsets struct {
 
 // lacksRoomFor reports whether a stream refuses an offset under this name. To forget another name instead would make
 // that name's reader skip messages.
-func (q *queueState) lacksRoomFor(name []byte) bool {
+func lacksRoomFor(q *queueState, name []byte) bool {
 	if !q.settings.Revised || len(q.stream.offsets) < MaxStreamNames {
 		return false
 	}
@@ -48,7 +48,7 @@ func (q *queueState) lacksRoomFor(name []byte) bool {
 
 // storeOffset stores the offset op.Number under the op's name. The result is Full if the stream lacks room.
 func (sw *streamWriter) storeOffset(ordinal int, q *queueState, op *Op, fx *Effects) {
-	if q.lacksRoomFor(op.name) {
+	if lacksRoomFor(q, op.name) {
 		sw.sessions.refuse(ordinal, op, Full, fx)
 		fx.RefusedOffsets = append(fx.RefusedOffsets, StaleOffset{q.id, string(op.name), op.Number})
 		return

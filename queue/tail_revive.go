@@ -125,7 +125,7 @@ func (v revival) reviveReady(formerID uint64, r record) {
 
 // hasSizeOf reports whether the earlier state knows the exact size of a ready message's body.
 func (v revival) hasSizeOf(id uint64) bool {
-	return v.from.settings.LimitsBytes && v.from.settings.Revised && !v.from.isUnmeasured(id)
+	return v.from.settings.LimitsBytes && v.from.settings.Revised && !isUnmeasured(v.from, id)
 }
 
 func (v revival) reviveDelayed(formerID uint64, r delayedRecord) {

@@ -8,11 +8,12 @@ import (
 
 // withoutTests lists the production packages that decide nothing, and so need no tests of their own.
 var withoutTests = map[string]string{
-	"broker/internal/protocol/servers": "it only starts the servers, as each test of a whole broker does",
-	"internal/host/network":            "it only passes calls on to package net",
-	"internal/host/places":             "it only lists defaults",
-	"internal/trips":                   "it only calls a client library, and needs a whole broker for that",
-	"bench/peer":                       "it has the brokers that the benchmarks compare with",
+	"broker/internal/storage/queuegroup/measuring": "it only reads the messages that queue.Unmeasured lists, and needs a whole group for that",
+	"broker/internal/protocol/servers":             "it only starts the servers, as each test of a whole broker does",
+	"internal/host/network":                        "it only passes calls on to package net",
+	"internal/host/places":                         "it only lists defaults",
+	"internal/trips":                               "it only calls a client library, and needs a whole broker for that",
+	"bench/peer":                                   "it has the brokers that the benchmarks compare with",
 }
 
 // A test of whole brokers rarely reaches a package's rare cases, and doesn't say which package is at fault.

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
@@ -19,7 +20,7 @@ func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
 		// The ack follows its queue, so the new group has it too.
 		"the queue has moved":        {(*movingQueue).move, false},
 		"the process was paused":     {func(u *movingQueue) { u.ch.conn.service.config.Pause.Assume() }, true},
-		"the consumer has timed out": {func(u *movingQueue) { u.ch.takeBack(subscription{1, u.groups[1].consumer.ID}) }, true},
+		"the consumer has timed out": {func(u *movingQueue) { u.ch.takeBack(subscription{1, u.groups[1].consumer.ID}, queue.TimedOut) }, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			u := newMovingQueue(t)

@@ -55,7 +55,7 @@ func promoteLaggingStandby(t *testing.T, crossed, lost func(*broker.Broker)) *br
 	_, stop := runStandby(t, config)
 	wait.For(t, "the standby to have everything", func() bool {
 		standbys := site.Status("b1").Standbys
-		return t.Failed() || len(standbys) == 1 && standbys[0].CompleteUpTo.After(crossedAt)
+		return t.Failed() || (len(standbys) == 1 && standbys[0].CompleteUpTo.After(crossedAt))
 	})
 	stop()
 	lost(site.Brokers["b1"])

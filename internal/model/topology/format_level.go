@@ -110,7 +110,7 @@ import (
 //	    the refusal of brokers that prove no secret on external NATS, and the file of those that have proved it
 //	    moves that copy a queue first: the ops opSetMove, queue.Copy, queue.Freeze and queue.HandOver, and checkpoints 13 and 14
 //	8   release 0.8.0:
-//	    the op queue.Limited, and the raised limits of a queue in a checkpoint
+//	    the op queue.Limited, and in a checkpoint the raised limits of a queue, and the delayed messages that raise them
 //	    the reason queue.SetAside
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
@@ -118,6 +118,7 @@ import (
 //	    the keys of retained messages whose topics have dots (MQTT.RetainedForm)
 //	    the delay queues of exchanges (delay_queue.go)
 //	    the note in an MQTT subscription that it owes retained messages
+//	    on external NATS, subjects of the cluster's own, and the header Mirrormq-Cluster
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,8 +43,9 @@ var helmFunctions = template.FuncMap{
 		dict[key] = value
 		return dict
 	},
-	"list": func(items ...any) []any { return items },
-	"has":  func(item any, items []any) bool { return slices.Contains(items, item) },
+	"hasKey": hasKey,
+	"list":   func(items ...any) []any { return items },
+	"has":    func(item any, items []any) bool { return slices.Contains(items, item) },
 	"dict": func(pairs ...any) map[any]any {
 		dict := map[any]any{}
 		for pair := range slices.Chunk(pairs, 2) {
@@ -61,6 +63,11 @@ var helmFunctions = template.FuncMap{
 		err := errors.Join(encoder.Encode(value), encoder.Close())
 		return strings.TrimSpace(text.String()), err
 	},
+}
+
+// hasKey takes both a map of the values and one that dict has made.
+func hasKey(dict any, key string) bool {
+	return reflect.ValueOf(dict).MapIndex(reflect.ValueOf(key)).IsValid()
 }
 
 func readFile(t *testing.T, path string) string {

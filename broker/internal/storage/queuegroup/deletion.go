@@ -81,7 +81,7 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 // if-empty. A message doesn't count once it is acked or dropped, although the op that removes it may still be waiting.
 func (d *Deletions) hasMessages(q entry.QueueID) bool {
 	dispatcher := d.replica.Dispatcher
-	return dispatcher.Ready(q) > 0 || dispatcher.Unacked(q) > entry.Count(dispatcher.Leaving(q))
+	return dispatcher.Ready(q) > 0 || dispatcher.Unacked(q) > entry.Count(queue.Leaving(dispatcher, q))
 }
 
 // proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
@@ -108,7 +108,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 	s := &raftgroup.Submission{Done: answer, OnApplied: []func(){func() { d.endPending(q) }}}
 	if ifEmpty {
 		// The log doesn't know which messages are about to leave, so the op lists those.
-		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.replica.Dispatcher.Leaving(q))
+		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, queue.Leaving(d.replica.Dispatcher, q))
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
 	}
