@@ -37,7 +37,7 @@ var helmFunctions = template.FuncMap{
 	"fail":      func(why string) (string, error) { return "", errors.New(why) },
 	"contains":  func(part, text string) bool { return strings.Contains(text, part) },
 	"replace":   func(old, with, text string) string { return strings.ReplaceAll(text, old, with) },
-	"quote":     strconv.Quote,
+	"quote":     func(value any) string { return strconv.Quote(fmt.Sprint(value)) },
 	"sha256sum": func(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) },
 	"set": func(dict map[any]any, key, value any) map[any]any {
 		dict[key] = value
