@@ -14,8 +14,9 @@
 //  2. The worker reads the messages in batches (batch.go), records the death in their
 //     headers (headers.go), and routes them.
 //  3. The worker submits the dead letters to the groups of their target queues (publish.go).
-//  4. Once the dead letters are committed, the original messages are settled, which removes them
-//     from their queue.
+//  4. The original messages are settled, which removes them from their queue. If the dead letters
+//     stay in the same group and no target has a length limit, one log entry enqueues them and settles
+//     the originals. Otherwise a separate entry settles the originals once all dead letters are committed.
 //  5. Job.Done is called, in the order of the queue's jobs.
 //
 // A crash or stop before step 4 leaves the messages in their queue, where the next

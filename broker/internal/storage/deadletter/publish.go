@@ -24,9 +24,10 @@ var errNoRecord = errors.New("the queue has no record")
 
 // deadLetters are dead letters of one job that are submitted together.
 type deadLetters struct {
-	job      *Job
-	strategy strategy
-	groups   []groupOps
+	job         *Job
+	strategy    strategy
+	formatLevel uint64
+	groups      []groupOps
 	// These two list the messages that are settled whatever their targets answer. settleAtOnce has those whose dead
 	// letters all stay in the source group: a single log entry both enqueues the dead letters and settles the messages.
 	// settleAfter has the others, which are settled once all dead letters are committed.
@@ -124,7 +125,7 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 		d.fates.fail(ifNone, keeps)
 	} else {
 		content.Properties, content.BCC = properties, bcc
-		d.append(m, keeps, exchange, keys[0], content.Field(), content.Body)
+		d.append(m, keeps, d.strategy.ruleFor(queues, d.formatLevel), exchange, keys[0], content.Field(), content.Body)
 	}
 	d.planSettle(m.ID, queues, keeps)
 	d.size += 16
@@ -186,7 +187,7 @@ func (w *Worker) address(d *deadLetters, queues []*topology.Queue) error {
 }
 
 // append appends a message to the ops of the groups that have queues for it.
-func (d *deadLetters) append(m *Message, keeps bool, exchange, key string, properties, body []byte) {
+func (d *deadLetters) append(m *Message, keeps bool, rule queue.LimitRule, exchange, key string, properties, body []byte) {
 	var groups int32
 	for i := range d.groups {
 		to := &d.groups[i]
@@ -200,6 +201,7 @@ func (d *deadLetters) append(m *Message, keeps bool, exchange, key string, prope
 		default:
 			to.ops = queue.AppendDeadLetter(to.ops, m.Death, m.Settled)
 		}
+		to.ops = queue.AppendLimitRule(to.ops, rule)
 		to.ops = queueargs.AppendPublish(to.ops, to.queues, []byte(exchange), []byte(key), properties, len(body))
 		to.ops = append(to.ops, body...)
 		to.letters, groups = append(to.letters, int32(len(d.fates.letters))), groups+1

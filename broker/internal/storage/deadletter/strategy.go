@@ -1,8 +1,11 @@
 package deadletter
 
 import (
+	"slices"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // strategy says in which cases a source keeps a dead message for a retry.
@@ -28,11 +31,12 @@ func strategyOf(q *topology.Queue) strategy {
 }
 
 // keeps reports whether the source keeps a message until the given queues have its dead letter.
-//
-// The targets' length limits don't count here, because a policy can add one while the dead letter is on its way.
 func (s strategy) keeps(targets []*topology.Queue) bool {
 	if s != awaitTargets {
 		return s == atLeastOnce
+	}
+	if !slices.ContainsFunc(targets, hasLimit) { // See ruleFor.
+		return false
 	}
 	passesOn := false
 	for _, q := range targets {
@@ -43,5 +47,19 @@ func (s strategy) keeps(targets []*topology.Queue) bool {
 			passesOn = true
 		}
 	}
-	return len(targets) > 0 && !passesOn
+	return !passesOn
+}
+
+// ruleFor returns the limit rule of a dead letter. Targets without a length limit refuse nothing, so their source
+// needn't wait for them, and one log entry can move the message. But a policy can add a limit while the dead letter is
+// on its way. The rule makes that limit let it in.
+func (s strategy) ruleFor(targets []*topology.Queue, formatLevel uint64) queue.LimitRule {
+	if s != awaitTargets || formatLevel < topology.LimitRuleLevel || slices.ContainsFunc(targets, hasLimit) {
+		return queue.OverflowAsSet
+	}
+	return queue.ExceedIfFull
+}
+
+func hasLimit(q *topology.Queue) bool {
+	return q.Argument("x-max-length") != nil || q.Argument("x-max-length-bytes") != nil
 }

@@ -183,6 +183,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 		return blocked, nil
 	}
 	out := &deadLetters{job: j, strategy: strategyOf(j.record)}
+	w.config.View(func(s *topology.State) { out.formatLevel = s.FormatLevel() })
 	for len(j.rest) > 0 && !j.Cancelled() {
 		lookup, rest := cutRanges(j.rest, j.lookupSize())
 		messages, err := j.Source.Messages(ctx, j.Queue, lookup)
@@ -210,7 +211,7 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 			}
 			if awaited := w.awaited.Load(); awaited || out.size >= submitBytes {
 				w.submit(out)
-				out = &deadLetters{job: j, strategy: out.strategy}
+				out = &deadLetters{job: j, strategy: out.strategy, formatLevel: out.formatLevel}
 				if awaited {
 					w.setHandling(true)
 				}
