@@ -29,6 +29,7 @@ func TestBrokerReportsMissingMajority(t *testing.T) {
 	}
 	c := bt.StartCluster(t, 3, func(config *broker.Config) {
 		config.AMQP, config.HTTP = address(config.Name+" amqp"), address(config.Name+" http")
+		bt.KeepingClients(config) // Otherwise the broker would send them away before their requests fail.
 	})
 	const missing = "b1 has no majority of the brokers: it can't reach b2, b3"
 	get := func(user, path string) (code int, text string) {

@@ -222,6 +222,10 @@ func TestOnlyARemovedLinkLosesItsUpstreamQueue(t *testing.T) {
 	down.putPolicy("^news$", `"federation-upstream":"renamed"`)
 	line.Heal()
 	expectWords(t, deliveries, "waiting")
+	wait.For(t, "the link's ack, because a queue with a message would stay", func() bool {
+		queues := bt.Get[[]apitypes.Queue](t, up.broker, "queues")
+		return !slices.ContainsFunc(queues, func(q apitypes.Queue) bool { return q.Messages > 0 })
+	})
 
 	// The link is removed while the upstream is unreachable.
 	other.Break()

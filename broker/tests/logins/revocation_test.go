@@ -81,6 +81,7 @@ func TestARevocationCancelsTheConsumersOfAllBrokersAndLosesNothing(t *testing.T)
 	for name, ch := range channels {
 		expectCancel(t, cancels[name], name)
 		bt.Must(t, ch.Ack(1, false)) // It comes too late, and is no error.
+		wait.For(t, "the unacked message to return", func() bool { return bt.Queue(t, b1, name).Ready == 1 })
 		guest.PublishConfirmed(name, bt.Texts("new")...)
 		others := guest.Subscribe(name)
 		bt.ExpectNext(t, others, "held")
