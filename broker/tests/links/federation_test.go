@@ -369,3 +369,25 @@ func TestTwoNewClustersWithTheSameBrokersEachGetAllMessages(t *testing.T) {
 	expectWords(t, here, "one two")
 	expectWords(t, there, "one two")
 }
+
+func TestARestoredClusterGetsTheMessagesThatWaitAtItsUpstream(t *testing.T) {
+	t.Parallel()
+	start := func() *broker.Broker {
+		b, _ := bt.StartBroker(t)
+		return b
+	}
+	hub, lost := newSite(t, start(), "shop"), newSite(t, start(), "shop")
+	lost.Declare("reader", nil)
+	lost.Bind("reader", "#", "news")
+	lost.federate("news", hub.uri(), "")
+	hub.awaitKeys("#")
+	saved := bt.BackupOf(t, lost.broker, "")
+	bt.StopBroker(t, lost.broker)
+	hub.tell("one two")
+
+	b := start()
+	bt.RestoreTo(t, b, "", saved, 200)
+	restored := newSite(t, b, "shop")
+	restored.putUpstream("source", hub.uri(), "") // A restored link runs once it has an owner.
+	expectWords(t, restored.Subscribe("reader"), "one two")
+}

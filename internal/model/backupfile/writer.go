@@ -18,6 +18,8 @@ type Head struct {
 	// Version and Broker are the release and name of the broker that made the backup.
 	Version string `json:"version"`
 	Broker  string `json:"broker"`
+	// ClusterName is the name of that broker's cluster. Releases before 0.8.0 don't write it.
+	ClusterName string `json:"cluster_name,omitempty"`
 	// Vhost and Queue are set if the backup covers only one vhost or queue.
 	Vhost *string `json:"vhost,omitempty"`
 	Queue *string `json:"queue,omitempty"`

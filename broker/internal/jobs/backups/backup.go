@@ -73,6 +73,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	s.Metadata.View(func(now *topology.State) {
 		state, leftOut = now.Extract(selected)
 		mqtt = mqttStateOf(now, selected)
+		head.ClusterName = now.ClusterName()
 	})
 	for _, q := range leftOut {
 		if !strings.HasPrefix(q.Name, replyQueues) {

@@ -1,10 +1,12 @@
 package backups
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -13,9 +15,10 @@ import (
 
 // rules holds the limits, parameters and topic permissions that a restore must create.
 type rules struct {
-	limits     []limit
-	parameters []parameters.Parameter
-	topics     []users.TopicPermission
+	limits      []limit
+	parameters  []parameters.Parameter
+	topics      []users.TopicPermission
+	clusterName string // "" if the cluster keeps its name
 }
 
 type limit struct {
@@ -54,6 +57,17 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 	})
 }
 
+// planClusterName makes a cluster that takes over federation links take over the name of their cluster too. Their
+// queues at the upstreams are named after it, so with another name the links would leave the waiting messages behind.
+// A cluster keeps a name that an operator has set, or that its own links use.
+func (p *plan) planClusterName(saved string, wanted, now *topology.State) {
+	if !metadata.Federates(wanted) || metadata.Federates(now) || now.Parameters().Global(parameters.ClusterName) != "" {
+		return
+	}
+	// Before release 0.8.0, a backup had no name, and each cluster had that of its first broker.
+	p.rules.clusterName = cmp.Or(saved, now.Members().Brokers[0].Name)
+}
+
 // ofUsers adds the ops for the user limits and topic permissions to c.
 func (r *rules) ofUsers(c *changes) {
 	for _, l := range r.limits {
@@ -73,6 +87,9 @@ func (r *rules) ofVhosts(c *changes) {
 		if !l.of.User {
 			c.add(topology.AppendPutLimit(c.ops, l.of, l.name, l.most), nil)
 		}
+	}
+	if r.clusterName != "" {
+		c.add(metadata.AppendClusterName(c.ops, r.clusterName), nil)
 	}
 	for _, p := range r.parameters {
 		c.add(topology.AppendPutParameter(c.ops, p), nil)
