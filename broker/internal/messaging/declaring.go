@@ -20,6 +20,8 @@ func (d declaringChannel) HoldCancels(q entry.QueueID) { d.ch.conn.consumers.hol
 
 func (d declaringChannel) ReleaseCancels() { d.ch.conn.consumers.releaseCancels(d.ch) }
 
+func (d declaringChannel) AwaitWritten() { d.ch.conn.awaitWritten() }
+
 func (d declaringChannel) WillDeclareExclusive() { d.ch.conn.exclusive.willDeclare() }
 
 func (d declaringChannel) BoundSubscription(q *topology.Queue) { d.ch.conn.boundSubscription(q) }

@@ -86,7 +86,7 @@ func (w *writer) identifiedContent(d *delivery) (content entry.Content, err erro
 	if origin := content.Origin; origin != (entry.Origin{}) {
 		id.Group, id.Session, available = origin.Group, origin.Session, ids.available
 	}
-	properties := amqp.RawProperties(shownTo(d.to, content).Properties)
+	properties := amqp.RawProperties(w.shownTo(d.to, content).Properties)
 	if available {
 		var value [entry.IdentitySize]byte
 		properties = properties.AppendWithBytes(ids.properties[:0], entry.IdentityKey, id.Append(value[:0]))

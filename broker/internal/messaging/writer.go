@@ -312,7 +312,7 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 		if err != nil {
 			return entry.Content{}, err
 		}
-		return shownTo(d.to, d.to.stream.content(d, stored)), nil
+		return w.shownTo(d.to, d.to.stream.content(d, stored)), nil
 	}
 	// lostBodies says that the queue was in another broker's memory, and has ended. That broker may have restarted, and
 	// then uses the same references for other messages. So the body must not be fetched.

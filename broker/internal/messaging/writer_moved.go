@@ -11,13 +11,13 @@ func (w *writer) storedContent(d *delivery) (entry.Content, error) {
 		return w.identifiedContent(d)
 	}
 	content, err := w.bodies.Content(d.group, d.ref)
-	return shownTo(d.to, content), err
+	return w.shownTo(d.to, content), err
 }
 
 // shownTo returns a delivery's content as its consumer gets it. A visitor copies messages exactly, but its library
 // can't see all properties, so it gets the others in entry.HiddenHeader.
-func shownTo(to *consumer, content entry.Content) entry.Content {
-	if !to.isVisitor && !to.channel.conn.isVisitor {
+func (w *writer) shownTo(to *consumer, content entry.Content) entry.Content {
+	if !to.isVisitor && !w.client.isVisitor {
 		return content
 	}
 	properties := amqp.RawProperties(content.Properties)

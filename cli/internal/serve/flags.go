@@ -207,7 +207,7 @@ func foundingFlags() []cli.Flag {
 func partitionFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.BoolFlag{
-			Name: "pause-minority", EnvVars: envName("pause-minority"), DefaultText: "true, except in a cluster of two",
+			Name: "pause-minority", EnvVars: envName("pause-minority"), Value: true, DefaultText: "true, except in a cluster of two",
 			Usage: "while this broker can't reach a majority, close its clients' connections and refuse new ones, so that they use other brokers; =false keeps them waiting",
 		},
 		&cli.DurationFlag{

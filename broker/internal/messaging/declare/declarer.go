@@ -39,6 +39,8 @@ type Channel interface {
 	// deletes the queue must get its answer first.
 	HoldCancels(entry.QueueID)
 	ReleaseCancels()
+	// AwaitWritten waits until the groups were told which no-ack messages the client has got.
+	AwaitWritten()
 	// WillDeclareExclusive precedes the declaration of a queue that must end with the connection.
 	WillDeclareExclusive()
 	// BoundSubscription limits the size of a new queue that a protocol has made for a subscriber. Beyond the limit,

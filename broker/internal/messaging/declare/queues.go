@@ -298,6 +298,9 @@ func (d *Declarer) DeleteQueue(ctx context.Context, name string, ifUnused, ifEmp
 	if err != nil {
 		return err
 	}
+	if ifEmpty { // Until then, a no-ack message counts as unacked.
+		d.Channel.AwaitWritten()
+	}
 	d.Channel.Run(ctx, func(ctx context.Context) error {
 		d.Channel.HoldCancels(q.ID)
 		defer d.Channel.ReleaseCancels()
