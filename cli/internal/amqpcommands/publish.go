@@ -128,11 +128,8 @@ func publishRecords(c *cli.Context, p *publisher, to destination, args []string)
 // publishAll connects, publishes and reports. total is the number of messages, or 0 if that is unknown. typed says
 // that the user types the input.
 func (p *publisher) publishAll(c *cli.Context, to destination, from source, total int64, typed bool) (failure error) {
-	defer func() {
-		if failure != nil {
-			p.input.rescue(c)
-		}
-	}()
+	end := p.input.guard(c)
+	defer func() { end(failure) }()
 	return withClient(c, client.Publishing, func(connected *client.Client) error {
 		if c.Bool("declare") {
 			if err := p.declare(c.Context, connected, to.key); err != nil {

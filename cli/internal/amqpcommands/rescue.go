@@ -2,11 +2,14 @@ package amqpcommands
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"os"
+	"os/signal"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -111,24 +114,55 @@ func (in *textInput) unpublished() (text []byte) {
 	return append(text, in.mu.kept[next-in.mu.dropped:]...)
 }
 
-// rescue saves what a failed command has taken from its pipe and not published, and tells the user where.
-func (in *textInput) rescue(c *cli.Context) {
+// guard protects what the command has taken from its pipe and not published. The caller must call the result with the
+// command's error.
+//
+// After a signal the command still waits for confirms, and a second signal ends it at once. So the input is saved at
+// the first signal, and again at the end. A closed terminal counts as such a signal.
+func (in *textInput) guard(c *cli.Context) (end func(failure error)) {
 	if !in.isOneOff() {
-		return
+		return func(error) {}
 	}
+	stopListening := func() {}
+	if !signal.Ignored(syscall.SIGHUP) {
+		c.Context, stopListening = signal.NotifyContext(c.Context, syscall.SIGHUP)
+	}
+	early := make(chan string, 1)
+	cancelEarly := context.AfterFunc(c.Context, func() { early <- in.rescue(c, "") })
+	return func(failure error) {
+		defer stopListening()
+		if !cancelEarly() {
+			in.rescue(c, <-early)
+		} else if failure != nil {
+			in.rescue(c, "")
+		}
+	}
+}
+
+// rescue saves the unpublished input, and tells the user where. It replaces the file of an earlier call, unless
+// "earlier" is "". It returns the file's path, or "".
+func (in *textInput) rescue(c *cli.Context, earlier string) (path string) {
 	text := in.unpublished()
 	if len(bytes.TrimSpace(text)) == 0 {
-		return
+		if earlier != "" && os.Remove(earlier) == nil {
+			ui.Say(c, "all of that input is confirmed now, so the file is deleted")
+		}
+		return ""
 	}
 	path, err := saveTemporary(text)
 	switch {
 	case err != nil:
 		ui.Say(c, "the unpublished input can't be saved, so it follows here: %v\n%s", err, text)
+		return ""
+	case earlier != "" && os.Rename(path, earlier) == nil:
+		return earlier
 	case bytes.HasSuffix(text, []byte("\n")):
 		ui.Say(c, "the input that was read from the pipe but not confirmed is saved in %s", path)
 	default:
-		ui.Say(c, "the input that was read from the pipe but not confirmed is saved in %s; its last message may be cut off", path)
+		ui.Say(c, "the input that was read from the pipe but not confirmed is saved in %s; its last message may be cut off, "+
+			"and a filter in the pipe may have held more", path)
 	}
+	return path
 }
 
 // saveTemporary writes a new file that only its owner can read, and syncs it.

@@ -2,16 +2,20 @@ package amqpcommands
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // consume gives up each message that publish has read. So each must be in the target, in the source or in the saved input.
@@ -53,5 +57,39 @@ func TestAPipeFromConsumeIntoPublishLosesNothing(t *testing.T) {
 		if !slices.Equal(got, all) {
 			t.Errorf("BROKEN PROMISE: %s: %d messages are left, want each of the %d once\n%s", row.name, len(got), len(all), said)
 		}
+	}
+}
+
+// The rate keeps the command from publishing more than its first line.
+func TestASignalSavesTheInputOfAPipe(t *testing.T) {
+	t.Parallel()
+	self, err := os.Executable()
+	testsupport.Must(t, err)
+	for _, first := range []os.Signal{os.Interrupt, syscall.SIGHUP} {
+		if signal.Ignored(first) {
+			continue // The command would inherit that.
+		}
+		url, _ := clitest.StartBroker(t)
+		c := clitest.Shell{URL: url}
+		queue, saved := c.Queue(t), t.TempDir()
+		command := exec.Command(self, "publish", queue, "--rate", "0.001")
+		command.Env = append(os.Environ(), clitest.AsCommand+"=1", "MIRRORMQ_URL="+url, "TMPDIR="+saved)
+		input, err := command.StdinPipe()
+		testsupport.Must(t, err)
+		testsupport.Must(t, command.Start())
+		t.Cleanup(func() { _ = command.Process.Kill(); _ = command.Wait() })
+		_, err = io.WriteString(input, "a\nb\nc\n")
+		testsupport.Must(t, err)
+		wait.For(t, "the first message", func() bool { return c.Run(t, "", "peek", queue).Stdout == "a\n" })
+
+		testsupport.Must(t, command.Process.Signal(first))
+		wait.For(t, "the rest in a file", func() bool {
+			files, _ := filepath.Glob(filepath.Join(saved, "*"))
+			if len(files) != 1 {
+				return false
+			}
+			text, _ := os.ReadFile(files[0])
+			return strings.HasSuffix(string(text), "b\nc\n")
+		})
 	}
 }
