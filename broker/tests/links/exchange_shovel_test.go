@@ -46,6 +46,16 @@ func (r *shovelRig) awaitNoOwnQueue() {
 	})
 }
 
+// awaitAcks waits until the shovel's queue is empty, because a deletion spares a queue with messages.
+func (r *shovelRig) awaitAcks() {
+	r.T.Helper()
+	wait.For(r.T, "the shovel's acks", func() bool {
+		return !slices.ContainsFunc(bt.Get[[]apitypes.Queue](r.T, r.broker, "queues"), func(q apitypes.Queue) bool {
+			return strings.HasPrefix(q.Name, "mirrormq.shovel.") && q.Messages > 0
+		})
+	})
+}
+
 func (r *shovelRig) delete() {
 	bt.Request(r.T, r.broker, bt.Guest, http.MethodDelete, "parameters/shovel/%2F/s", "", http.StatusNoContent)
 }
@@ -64,6 +74,7 @@ func TestAShovelFromAnExchangeOutlastsItsDestination(t *testing.T) {
 	line.Heal()
 	expectWords(t, to.Subscribe("out"), "a b c")
 
+	from.awaitAcks()
 	from.delete()
 	from.awaitNoOwnQueue()
 }
@@ -78,6 +89,7 @@ func TestAShovelFromAnExchangeMissesNothingWhileItsBrokerIsDown(t *testing.T) {
 	r.whileStopped(t, func() { r.source.announce("a b") })
 	expectWords(t, r.Subscribe("out"), "a b")
 
+	r.source.awaitAcks()
 	r.delete()
 	r.source.awaitNoOwnQueue()
 }
@@ -97,11 +109,12 @@ func TestAChangedShovelKeepsItsBacklogButNotItsFormerBinding(t *testing.T) {
 	source.announce("old new")
 	expectWords(t, r.Subscribe("out"), "old new")
 
+	source.awaitAcks()
 	r.put(fromTopic, "new")
 	source.awaitNoOwnQueue()
 }
 
-func TestTheQueueOfAStoppedShovelEndsWithIt(t *testing.T) {
+func TestADeletedShovelLeavesItsWaitingMessages(t *testing.T) {
 	t.Parallel()
 	r := newShovelRig(t)
 	bt.Request(t, r.broker, bt.Guest, http.MethodPut, "users/ann", `{"password":"word","tags":"administrator"}`, http.StatusCreated)
@@ -115,7 +128,13 @@ func TestTheQueueOfAStoppedShovelEndsWithIt(t *testing.T) {
 	r.awaitKeys("#")
 
 	r.delete()
-	r.awaitNoOwnQueue()
+	r.awaitKeys()
+	r.announce("missed")
+	r.as = bt.Guest
+	r.put(fromTopic, "#")
+	r.awaitKeys("#")
+	r.announce("b")
+	expectWords(t, r.Subscribe("out"), "a b")
 }
 
 func TestShovelsOfTwoClustersEachGetAllMessagesOfAnExchange(t *testing.T) {

@@ -88,8 +88,7 @@ func (e *shovelEnd) dialToCleanUp(ctx context.Context, a *link.Attempt) (*pumps.
 	return pumps.Dial(ctx, &link.Attempt{ID: a.ID, Owner: users.Operator, Config: a.Config}, e.uris)
 }
 
-// cleanUpOwnQueue deletes the queue of a deleted shovel. For a changed one, it removes what the new definition
-// doesn't use, but no message.
+// cleanUpOwnQueue removes the queue or the binding that a deleted or changed shovel no longer uses, but no message.
 func (e *shovelEnd) cleanUpOwnQueue(ctx context.Context, a *link.Attempt) error {
 	if next := currentSource(a); next != nil && slices.Equal(e.uris, next.uris) && e.hasBindingOf(next) {
 		return nil
@@ -123,7 +122,7 @@ func (e *shovelEnd) cleanUpOwnQueue(ctx context.Context, a *link.Attempt) error 
 	case err != nil:
 		return err
 	case !isInherited:
-		return at.Explain(e.retireQueue(a, at, queue, next != nil))
+		return at.Explain(e.retireQueue(a, at, queue))
 	case !e.hasBindingOf(next):
 		return at.Explain(e.unbind(at, queue))
 	}
@@ -155,8 +154,8 @@ func (e *shovelEnd) meetsLock(ctx context.Context, a *link.Attempt) (bool, error
 	return pumps.IsLockedForCleanUp(at, ownQueueName(a, at))
 }
 
-// retireQueue deletes a queue that no shovel reads any more. With keepsMessages, one that has messages is only unbound.
-func (e *shovelEnd) retireQueue(a *link.Attempt, at *pumps.End, queue string, keepsMessages bool) error {
+// retireQueue deletes a queue that no shovel reads any more. One that has messages is only unbound.
+func (e *shovelEnd) retireQueue(a *link.Attempt, at *pumps.End, queue string) error {
 	found, err := at.FindQueue(queue)
 	if found == nil || err != nil {
 		return err
@@ -164,12 +163,12 @@ func (e *shovelEnd) retireQueue(a *link.Attempt, at *pumps.End, queue string, ke
 	if found.Consumers > 0 {
 		return errors.New("the shovel's queue still has a consumer, which may hold messages")
 	}
-	if keepsMessages && found.Messages > 0 {
-		a.Config.Logger.Warn("a shovel has a new source, and leaves messages at the former one: move them, and delete the queue",
+	if found.Messages > 0 {
+		a.Config.Logger.Warn("a shovel has left its source, where messages still wait: define it again to get them, or delete the queue there",
 			"vhost", a.ID.Vhost, "name", a.ID.Name, "queue", queue, "at", at.URI)
 		return e.unbind(at, queue)
 	}
-	_, err = at.Channel.QueueDelete(queue, true, keepsMessages, false)
+	_, err = at.Channel.QueueDelete(queue, true, true, false)
 	return err
 }
 
