@@ -35,7 +35,7 @@ var (
 // These rows excuse a loss. QoS0 also excuses a second delivery without the flag.
 var (
 	QueueDeleted = row("queue deleted", "A queue is purged or deleted")
-	SessionEnded = row("session ended", "A clean session is slow or ends")
+	SessionEnded = row("session ended", "A clean session ends")
 	QoS0         = row("QoS 0", "A persistent session or a shared subscription gets a message with QoS 0")
 )
 
