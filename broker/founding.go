@@ -63,10 +63,10 @@ func (f *founder) awaitFounders(ctx context.Context, c *cluster.Cluster, member 
 	return f.gate.awaitOthersFor(f.config.foundingDelay()+leaderTimeout, func() error { return member.Found(ctx, f.founding()) })
 }
 
-// mayGrow reports whether a single broker opens to the listed ones. A plain list of one keeps the layout
-// that earlier releases gave it, unless Founders is set to "all".
+// mayGrow reports whether a single broker opens to the listed ones. With Founders set to "majority", a list of
+// one keeps the layout that earlier releases gave it.
 func (c Config) mayGrow() bool {
-	isPlainListOfOne := len(c.Cluster) == 1 && c.Founders != foundersAll
+	isPlainListOfOne := len(c.Cluster) == 1 && c.Founders == foundersMajority
 	return len(c.Cluster) > 0 && c.NATS == "" && !isPlainListOfOne
 }
 
