@@ -68,11 +68,14 @@ func appendProperties(b []byte, p amqp.RawProperties) []byte {
 		{amqp.FlagContentType, "content_type"}, {amqp.FlagContentEncoding, "content_encoding"},
 		{amqp.FlagCorrelationID, "correlation_id"}, {amqp.FlagReplyTo, "reply_to"}, {amqp.FlagExpiration, "expiration"},
 		{amqp.FlagMessageID, "message_id"}, {amqp.FlagType, "type"}, {amqp.FlagUserID, "user_id"},
-		{amqp.FlagAppID, "app_id"}, {amqp.FlagClusterID, "cluster_id"},
+		{amqp.FlagAppID, "app_id"},
 	} {
 		if value, ok := p.Text(text.flag); ok {
 			b = appendText(b, text.name, value)
 		}
+	}
+	if value, _ := p.Text(amqp.FlagClusterID); len(value) > 0 { // An empty one only marks a message from MQTT.
+		b = appendText(b, "cluster_id", value)
 	}
 	if headers, ok := p.Headers(); ok {
 		b = appendLong(appendName(b, "headers", 'F'), headers)
