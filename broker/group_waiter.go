@@ -51,7 +51,8 @@ func (b *Broker) newGroupWaiter() *groupWaiter {
 func (w *groupWaiter) awaitTopology(ctx context.Context) error {
 	if w.replacements.AwaitsReplace() {
 		w.listeners.Refuse()
-		w.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + w.name)
+		w.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + w.name +
+			"; if most brokers have lost theirs, continue from a survivor with mirrormq recover")
 		if err := w.gate.awaitOthers(func() error { return w.awaitReplace(ctx) }); err != nil {
 			return err
 		}

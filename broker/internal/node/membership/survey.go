@@ -91,7 +91,7 @@ func (s survey) findsEmptyMajority(others []string) bool {
 }
 
 // foundingHint tells an operator how to go on while listed brokers are missing.
-const foundingHint = "start all listed brokers, with the same list and the same secret, and check the network; " +
+const foundingHint = "start all listed brokers, with the same list and the same secret, and check the network, or your NATS servers; " +
 	"if this broker should have data, mount its volume; " +
 	`to found a new cluster without some brokers, start the others with --founders majority: see "Founding" under "Clusters" in the manual`
 
