@@ -188,6 +188,9 @@ func (p *Publisher) storedForm(properties amqp.RawProperties, sections []byte, b
 	if sections != nil {
 		properties = p.parts.rewriter.withSections(properties, sections)
 	}
+	if served := p.incoming.Route.Served; served != "" {
+		bcc = append(bcc, served)
+	}
 	return withBCC(properties, bcc)
 }
 

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -137,7 +138,7 @@ func TestTheMessagesOfADelayedExchangeSurviveABackupAndALostBroker(t *testing.T)
 	from, _ := bt.StartBroker(t)
 	bt.AwaitFormed(t, from)
 	d := declareDelaying(t, bt.NewClient(t, from), "later", "direct")
-	stream := d.durable("-s", streamType)
+	stream, queue := d.durable("-s", streamType), d.durable("-q", nil)
 	d.publish("restored", time.Hour)
 	cluster := bt.StartFormedCluster(t, 3)
 	bt.RestoreTo(t, cluster.Brokers["b1"], "", bt.BackupOf(t, from, ""), 200)
@@ -152,4 +153,71 @@ func TestTheMessagesOfADelayedExchangeSurviveABackupAndALostBroker(t *testing.T)
 	d.expect(messages, "restored")
 	d.publish("end", 0)
 	d.expect(messages, "end")
+	d.ExpectQueue(queue, "published end") // Its own copy of "restored" still waits, and it gets no second one.
+}
+
+// plain binds a queue that is not durable.
+func (d delaying) plain() string {
+	q := bt.ValueOf[amqp091.Queue](d.t)(d.QueueDeclare(d.name+"-plain", false, false, false, false, nil))
+	d.Bind(q.Name, "k", d.name)
+	return q.Name
+}
+
+func TestAHeldMessageReachesEachQueueOnceThatIsBoundWhenItIsDue(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t)
+	bt.AwaitFormed(t, b)
+	begin := func(t *testing.T, name string) delaying {
+		return declareDelaying(t, bt.NewClient(t, b), name, "direct")
+	}
+	release := func(d delaying, queue string, messages int) {
+		d.t.Helper()
+		bt.ExpectAnswer(d.t, b, bt.Guest, "POST", "queues/%2f/"+queue+"/delayed/release", `{"all":true}`, 200, fmt.Sprint(`"messages":`, messages))
+	}
+
+	t.Run("no queue at the publish", func(t *testing.T) {
+		d := begin(t, "none")
+		d.publish("m", time.Hour)
+		durable, plain := d.durable("-q", nil), d.plain()
+		release(d, "amq.delayed.none", 1)
+		d.expect(d.read(durable, nil), "m")
+		d.expect(d.read(plain, nil), "m")
+	})
+	t.Run("a non-durable queue is declared again", func(t *testing.T) {
+		d := begin(t, "again")
+		plain := d.plain()
+		d.publish("m", time.Hour)
+		bt.ValueOf[int](t)(d.QueueDelete(plain, false, false, false))
+		d.plain()
+		release(d, "amq.delayed.again", 1)
+		d.expect(d.read(plain, nil), "m")
+	})
+	t.Run("a subscriber is away beside a durable queue", func(t *testing.T) {
+		d := begin(t, "away")
+		audit := d.durable("-audit", nil)
+		d.publish("only queued", time.Hour)
+		bt.ExpectAnswer(t, b, bt.Guest, "GET", "queues/%2f/amq.delayed.away/delayed", "", 404, "")
+		bt.ValueOf[int](t)(d.QueueDelete(d.temporary(), false, false, false))
+		d.publish("m", time.Hour)
+		back, added := d.temporary(), d.durable("-added", nil)
+		release(d, "amq.delayed.away", 1)
+		d.expect(d.read(back, nil), "m")
+		d.expect(d.read(added, nil), "m")
+		release(d, audit, 2)
+		d.publish("end", 0)
+		d.expect(d.read(audit, nil), "only queued", "m", "end")
+	})
+	t.Run("if-unused keeps the exchange", func(t *testing.T) {
+		d := begin(t, "used")
+		d.publish("m", time.Hour)
+		if err := bt.NewClient(t, b).ExchangeDelete(d.name, true, false); !strings.Contains(fmt.Sprint(err), "holds delayed messages (1)") {
+			t.Errorf("got %v, want a refusal that counts the message", err)
+		}
+		if n := d.Messages("amq.delayed.used"); n != 1 {
+			t.Errorf("the exchange holds %d messages, want 1", n)
+		}
+		release(d, "amq.delayed.used", 1)
+		wait.For(t, "the exchange holds nothing", func() bool { return d.Messages("amq.delayed.used") == 0 })
+		bt.Must(t, d.ExchangeDelete(d.name, true, false))
+	})
 }

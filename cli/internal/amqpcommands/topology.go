@@ -2,6 +2,7 @@ package amqpcommands
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -268,11 +269,29 @@ func deleteExchange(c *cli.Context, name string) error {
 		if gone, err := missing(c, err, nameResult{name, s.vhost}); gone || err != nil {
 			return err
 		}
+		held := heldBy(s, name)
 		if err := s.ExchangeDelete(name, c.Bool("if-unused"), false); err != nil {
 			return err
 		}
+		if held > 0 {
+			return ui.Report(c, dropResult{name, s.vhost, held}, "exchange %q deleted, with %s", name, ui.Plural(held, "delayed message"))
+		}
 		return ui.Report(c, nameResult{name, s.vhost}, "exchange %q deleted", name)
 	})
+}
+
+// heldBy returns the number of delayed messages that an exchange holds, or 0 if the broker doesn't tell.
+func heldBy(s *session, exchange string) int {
+	name := "amq.delayed." + exchange
+	if len(name) > math.MaxUint8 {
+		return 0
+	}
+	var q amqp091.Queue
+	_ = exists(s, func(ch *amqp091.Channel) (err error) { // Most exchanges have no such queue.
+		q, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
+		return err
+	})
+	return q.Messages
 }
 
 // missing handles the error of the passive declare before a delete. If the object is missing

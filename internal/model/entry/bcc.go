@@ -1,11 +1,17 @@
 package entry
 
+import (
+	"bytes"
+	"encoding/binary"
+)
+
 // bccMark is the prefix of the properties field if a Content has BCC keys. A client's properties
 // never begin with these bytes. In AMQP, the bytes would mean that a second word of property flags
 // follows, and brokers refuse such properties.
 const bccMark = "\x00\x01"
 
-// Keys is an encoded list of routing keys, each preceded by its length as a uvarint.
+// Keys is an encoded list of routing keys, each preceded by its length as a uvarint. One element may be a
+// Served record instead of a key.
 type Keys []byte
 
 // EncodeKeys encodes a list of routing keys.
@@ -16,10 +22,12 @@ func EncodeKeys(list []string) (keys Keys) {
 	return keys
 }
 
-// Strings decodes the keys.
+// Strings decodes the routing keys.
 func (k Keys) Strings() (list []string) {
 	for key, rest, ok := cutBytes(k); ok; key, rest, ok = cutBytes(rest) {
-		list = append(list, string(key))
+		if !bytes.HasPrefix(key, []byte(servedMark)) {
+			list = append(list, string(key))
+		}
 	}
 	return list
 }
@@ -45,4 +53,40 @@ func CutBCC(field []byte) (properties []byte, bcc Keys) {
 
 func hasBCC(field []byte) bool {
 	return len(field) >= len(bccMark) && string(field[:len(bccMark)]) == bccMark
+}
+
+// servedMark begins an encoded Served. It is not valid UTF-8, as routing keys are.
+const servedMark = "\x00\xffserved"
+
+// Served tells an exchange's delay queue which other queues got a message at its publish. It is stored among the BCC
+// keys from format level 8 on, because clients never see those, and backups and relocations keep them.
+//
+//	servedMark | Chance | Queues (8 bytes each, little-endian)
+type Served struct {
+	Chance uint64   // the seed of the route's random choices
+	Queues []uint64 // the hashes of the queues' names; a restore would change their ids
+}
+
+// Key encodes s as an element for EncodeKeys.
+func (s Served) Key() string {
+	key := binary.LittleEndian.AppendUint64([]byte(servedMark), s.Chance)
+	for _, q := range s.Queues {
+		key = binary.LittleEndian.AppendUint64(key, q)
+	}
+	return string(key)
+}
+
+// Served returns the last such record among the keys. It has no queues if there is none.
+func (k Keys) Served() (s Served) {
+	for key, rest, ok := cutBytes(k); ok; key, rest, ok = cutBytes(rest) {
+		numbers, isRecord := bytes.CutPrefix(key, []byte(servedMark))
+		if !isRecord || len(numbers) < 8 {
+			continue
+		}
+		s = Served{Chance: binary.LittleEndian.Uint64(numbers)}
+		for numbers = numbers[8:]; len(numbers) >= 8; numbers = numbers[8:] {
+			s.Queues = append(s.Queues, binary.LittleEndian.Uint64(numbers))
+		}
+	}
+	return s
 }

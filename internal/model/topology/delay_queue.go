@@ -6,12 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // A delayed message normally waits in its target queues. A late queue can't keep it: a stream has no delays, and a
 // temporary queue ends with its subscriber, who may return with a new one. So an exchange that was declared as delaying
-// keeps such a message in its delay queue, and routes it to the late queues when it is due.
+// keeps such a message in its delay queue, and routes it again when it is due, to the queues that don't have it yet.
 //
 // The delay queue is an ordinary durable queue, whose messages expire as soon as they are due. The dead-letter worker
 // then passes them on, once and in order. Like a history queue, it is hidden, and ends with its exchange. The first
@@ -26,7 +27,10 @@ const (
 func (q *Queue) IsDelayQueue() bool { return strings.HasPrefix(q.Name, delayPrefix) }
 
 // IsLate reports whether a delaying exchange routes to q only when a message is due.
-func (q *Queue) IsLate() bool { return q.IsStream() || q.Exclusive || q.AutoDelete }
+func (q *Queue) IsLate() bool { return q.IsStream() || q.isTemporary() }
+
+// isTemporary reports whether q ends with its subscriber, or with a restart. An exclusive queue is never durable.
+func (q *Queue) isTemporary() bool { return !q.Durable || q.AutoDelete }
 
 // delayQueueName returns "" for an exchange that has no delay queue. An exchange that keeps a history or drops
 // duplicates has none, because it must see a message only once.
@@ -89,7 +93,7 @@ func (h *vhost) checkDelayQueueOwner(q *Queue) OpResult {
 func (x *exchange) choosesOne() bool { return x.kind >= consistentHash }
 
 // RouteDelayed is State.RouteMessage for a message with a delay. The delay queue takes the place of the late queues. It also
-// takes a message that reaches no queue, because its subscriber may be reconnecting.
+// takes a message whose subscriber may be reconnecting: see AwaitsSubscribers. So it does if the message reaches no queue.
 func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
 	queues, varies, err = s.RouteMessage(vhost, name, m, dst)
 	held := DelayQueue(s, vhost, string(name))
@@ -97,9 +101,10 @@ func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) 
 		return queues, varies, err
 	}
 	found := queues[len(dst):]
-	hasLate := slices.ContainsFunc(found, (*Queue).IsLate)
+	x := delayingExchange(s, vhost, string(name))
+	hasLate := x.awaitsSubscribers || slices.ContainsFunc(found, (*Queue).IsLate)
 	hasOthers := slices.ContainsFunc(found, isEarly)
-	if hasOthers && (!hasLate || delayingExchange(s, vhost, string(name)).choosesOne()) {
+	if hasOthers && (!hasLate || x.choosesOne()) {
 		return queues, varies, nil
 	}
 	kept := len(dst) + len(slices.DeleteFunc(found, (*Queue).IsLate))
@@ -108,10 +113,50 @@ func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) 
 
 func isEarly(q *Queue) bool { return !q.IsLate() }
 
-// DueQueues narrows the route of a message from an exchange's delay queue to the queues that don't have it yet.
-func DueQueues(s *State, vhost, exchange string, route []*Queue) []*Queue {
-	if x := delayingExchange(s, vhost, exchange); x != nil && x.choosesOne() { // RouteDelayed has given it to no other.
-		return route
+// ServedBy returns the record that a message needs if its route has other queues besides the delay queue. Otherwise
+// the result has no queues.
+func ServedBy(route []*Queue, chance uint64) entry.Served {
+	served := entry.Served{Chance: chance}
+	last := len(route) - 1 // RouteDelayed puts the delay queue there.
+	if last < 0 || !route[last].IsDelayQueue() {
+		return served
 	}
-	return slices.DeleteFunc(route, isEarly)
+	for _, q := range route[:last] {
+		served.Queues = append(served.Queues, StableHash(q.Name))
+	}
+	return served
+}
+
+// RouteDue returns the queues that a message from a delay queue reaches now, and that didn't get it at its publish.
+func RouteDue(s *State, vhost, exchange string, m Message, served entry.Served) ([]*Queue, error) {
+	if len(served.Queues) > 0 {
+		m.Chance = served.Chance // A random exchange on the way must not choose a second queue.
+	}
+	queues, _, err := s.RouteMessage(vhost, []byte(exchange), m, nil)
+	hashes := slices.Sorted(slices.Values(served.Queues))
+	return slices.DeleteFunc(queues, func(q *Queue) bool {
+		_, hasIt := slices.BinarySearch(hashes, StableHash(q.Name))
+		return hasIt
+	}), err
+}
+
+// AwaitsSubscribers reports whether an exchange keeps every delayed message, because a temporary queue has left it.
+func AwaitsSubscribers(s *State, vhost, exchange string) bool {
+	x := delayingExchange(s, vhost, exchange)
+	return x != nil && x.awaitsSubscribers
+}
+
+// noteIfSubscriberLeft notes the source of a removed binding, if that may need to keep messages for the queue's successor.
+func (fx *Effects) noteIfSubscriberLeft(b *binding) {
+	if b.source.delayQueue != "" && b.queue != nil && b.queue.isTemporary() {
+		fx.leftBySubscribers = append(fx.leftBySubscribers, b.source)
+	}
+}
+
+// awaitSubscribers marks the exchanges that noteIfSubscriberLeft has noted.
+func (fx *Effects) awaitSubscribers(formatLevel uint64) {
+	for _, x := range fx.leftBySubscribers {
+		x.awaitsSubscribers = formatLevel >= DelayQueueLevel
+	}
+	fx.leftBySubscribers = nil
 }

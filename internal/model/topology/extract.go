@@ -55,7 +55,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 		}
 		for _, x := range s.Exchanges(v.Name) {
 			if x.Durable && !x.Predeclared && (selected.Queue == "" || s.leadsTo(x, selected)) {
-				do(declareExchange{*x})
+				do(declareExchange{exchange: *x})
 			}
 		}
 	}

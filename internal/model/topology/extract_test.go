@@ -51,7 +51,7 @@ func TestExtractKeepsSelectedDurableObjects(t *testing.T) {
 	do(putPermission{users.Permission{User: users.Guest, Vhost: "v"}})
 	for _, x := range []Exchange{{Name: "x", Durable: true}, {Name: "y", Durable: true, Internal: true}, {Name: "passing"}} {
 		x.Vhost, x.Kind = "/", "fanout"
-		do(declareExchange{x})
+		do(declareExchange{exchange: x})
 	}
 	for i, q := range []Queue{{Name: "b", Durable: true, Arguments: amqp.Table{"x-expires": int32(5)}}, {Name: "a", Durable: true}, {Name: "gone", AutoDelete: true, Durable: true}, {Name: "mine", Exclusive: true, Owner: "c"}} {
 		q.ID, q.Vhost, q.Group, q.Broker = entry.QueueID(i+1), "/", 3, "b1"

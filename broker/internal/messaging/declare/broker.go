@@ -38,6 +38,8 @@ type Metadata interface {
 	// QueueCounts returns the numbers of ready messages and of consumers of q. The argument r says how exact they
 	// must be. The error is queue.ErrNoQueue when q is registered but its group does not have it.
 	QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error)
+	// MessageCount returns the number of q's ready, unacked and delayed messages.
+	MessageCount(ctx context.Context, q *topology.Queue) (uint64, error)
 	// UnregisterMissing removes q from the registry if q does not exist in its group.
 	UnregisterMissing(ctx context.Context, q *topology.Queue) error
 	// MemoryGroup returns this broker's group of in-memory queues.

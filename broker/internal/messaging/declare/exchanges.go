@@ -150,7 +150,17 @@ func (d *Declarer) DeleteExchange(ctx context.Context, name string, ifUnused boo
 		return err
 	}
 	ops := topology.AppendDeleteExchange(raftgroup.TakeOps(), c.Vhost, name, ifUnused)
-	return d.change(ctx, c.Broker.Metadata.Change, ops, func(context.Context, topology.OpResult) error {
+	var held uint64
+	countAndDelete := func(ctx context.Context, ops []byte) (_ []topology.OpResult, err error) {
+		if held, err = c.heldForDeletion(ctx, name, ifUnused); err != nil {
+			return nil, err
+		}
+		return c.Broker.Metadata.Change(ctx, ops)
+	}
+	return d.change(ctx, countAndDelete, ops, func(context.Context, topology.OpResult) error {
+		if held > 0 {
+			c.Log.Warn("an exchange was deleted with its delayed messages", "vhost", c.Vhost, "exchange", name, "messages", held)
+		}
 		answer()
 		return nil
 	})

@@ -37,7 +37,7 @@ type QueueInfo struct {
 	Name                string
 	Messages, Consumers uint32 // the ready messages, and the consumers on all brokers
 	Created             bool
-	Queue               *topology.Queue // nil for the queue of direct replies
+	Queue               *topology.Queue // nil for the queue of direct replies, and for a delay queue
 }
 
 // DeclareQueue creates a queue, or checks that the existing one is equivalent. It first checks the request against the
@@ -47,6 +47,8 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	switch {
 	case m.Name == ReplyTo || IsReplyQueue(m.Name):
 		return d.declareReplyTo(m.Name, answer)
+	case m.Passive && d.Client.delayQueueNamed(m.Name) != nil:
+		return d.countHeld(ctx, m.Name, answer)
 	case m.Passive:
 		return d.findQueue(ctx, m, answer)
 	}

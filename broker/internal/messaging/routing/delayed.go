@@ -6,12 +6,20 @@ import "github.com/mirrormq/mirrormq/internal/model/topology"
 // exchange's delay queue if that is missing: see topology.RouteDelayed.
 func (rt *Router) finderOfDelayed(in *Publish, hasMoreKeys bool) (Finder, error) {
 	r := in.Route
-	mayNeedDelayQueue := r.Varies || hasMoreKeys || r.Fanout == 0 || r.hasLateQueue
-	if !r.delays || !mayNeedDelayQueue {
+	if !r.delays {
 		return nil, nil
 	}
 	var missing *topology.Queue
-	rt.Broker.Metadata.View(func(s *topology.State) { missing = topology.MissingDelayQueue(s, rt.Vhost, string(r.Exchange)) })
+	mayNeedDelayQueue := r.Varies || hasMoreKeys || r.Fanout == 0 || r.hasLateQueue
+	rt.Broker.Metadata.View(func(s *topology.State) {
+		mayNeedDelayQueue = mayNeedDelayQueue || topology.AwaitsSubscribers(s, rt.Vhost, string(r.Exchange))
+		if mayNeedDelayQueue {
+			missing = topology.MissingDelayQueue(s, rt.Vhost, string(r.Exchange))
+		}
+	})
+	if !mayNeedDelayQueue {
+		return nil, nil
+	}
 	var err error
 	if missing != nil {
 		rt.Access.Reader.WaitFor(func() { err = rt.Broker.DeclareQueue(*missing) })

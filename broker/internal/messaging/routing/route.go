@@ -19,6 +19,8 @@ type Route struct {
 	// Deduplicated is an encoded op, or nil if the route passes no deduplicating exchange. The queues behind such an
 	// exchange detect the duplicates for it, so this op precedes each enqueue and names those exchanges.
 	Deduplicated []byte
+	// Served is an encoded entry.Served, or "" unless the route has both a delay queue and other queues.
+	Served string
 
 	Relocations uint64 // the value of Metadata.Relocations before the route was computed or last checked
 	Relocating  bool   // one of the queues is about to be relocated
@@ -66,7 +68,7 @@ func (r *Route) size() (bytes int) {
 	for i := range r.Targets {
 		bytes += 8 * cap(r.Targets[i].Queues)
 	}
-	return bytes + cap(r.Deduplicated) + r.basis.Size()
+	return bytes + cap(r.Deduplicated) + len(r.Served) + r.basis.Size()
 }
 
 // reaches reports whether the route has a queue, in that queue's present group.

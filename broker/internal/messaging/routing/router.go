@@ -225,6 +225,9 @@ func (rt *Router) make(exchange []byte, m topology.Message, find Finder) (*Route
 		return r, nil
 	}
 	r.Fanout = uint64(len(rt.queues))
+	if served := topology.ServedBy(rt.queues, m.Chance); len(served.Queues) > 0 {
+		r.Served = served.Key()
+	}
 	if rt.passed != nil {
 		r.Deduplicated = queueargs.DeduplicatedOp(rt.passed, len(rt.queues))
 	}

@@ -86,7 +86,7 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	d.passed = nil
-	queues, ifNone, registered := w.route(j, exchange, topology.Message{
+	queues, ifNone, registered := w.route(j, exchange, bcc, topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
 		Passed: &d.passed,
@@ -121,15 +121,20 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	if w.config.Tap.IsOn() {
 		w.trace(d, m.ID, &content, tracedRoute{exchange, keys[0], d.passed, queues, ifNone, keeps})
 	}
-	if len(queues) == 0 {
-		d.fates.fail(ifNone, keeps)
-	} else {
+	if len(queues) > 0 {
 		content.Properties, content.BCC = properties, bcc
 		d.append(m, keeps, d.strategy.ruleFor(queues, d.formatLevel), exchange, keys[0], content.Field(), content.Body)
+	} else if !wasServed(j, bcc) {
+		d.fates.fail(ifNone, keeps)
 	}
 	d.planSettle(m.ID, queues, keeps)
 	d.size += 16
 	return nil, nil
+}
+
+// wasServed reports whether a due message has reached other queues at its publish. It is not lost if it reaches no more.
+func wasServed(j *Job, bcc entry.Keys) bool {
+	return j.record.IsDelayQueue() && len(bcc.Served().Queues) > 0
 }
 
 // keysOfDeadLetter returns the source queue's key if it has one, and else the message's own keys.
@@ -236,12 +241,13 @@ func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 // route returns a dead letter's distinct target queues, and the cause to count if there are none. It checks
 // no permissions, because they were checked when the source queue was declared. It also reports whether
 // the topology still has the source queue.
-func (w *Worker) route(j *Job, exchange string, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard, registered bool) {
+func (w *Worker) route(j *Job, exchange string, bcc entry.Keys, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard, registered bool) {
 	var err error
 	w.config.View(func(s *topology.State) {
-		queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
 		if j.record.IsDelayQueue() {
-			queues = topology.DueQueues(s, j.record.Vhost, exchange, queues)
+			queues, err = topology.RouteDue(s, j.record.Vhost, exchange, m, bcc.Served())
+		} else {
+			queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
 		}
 		registered = s.QueueByID(j.Queue) != nil
 	})

@@ -86,6 +86,12 @@ func (rec *Recorder) CountKept(n uint64) { rec.counters.kept.Add(n) }
 
 // WarnOfDead logs why a queue's dead messages reach no target. The log line begins with the argument "fate".
 func (rec *Recorder) WarnOfDead(fate string, record *topology.Queue, why queue.Cause, cause figures.Discard) {
+	if record.IsDelayQueue() {
+		exchange, _, _, _ := queueargs.DeadLetterExchange(record)
+		rec.replica.Loop.Logger().Warn("no queue takes the due messages of a delayed exchange",
+			"vhost", record.Vhost, "exchange", exchange, "cause", cause.String())
+		return
+	}
 	details := []any{"vhost", record.Vhost, "queue", record.Name, "reason", why.Removal().String(), "cause", cause.String()}
 	if exchange, key, keyed, ok := queueargs.DeadLetterExchange(record); ok {
 		details = append(details, "exchange", exchange)
