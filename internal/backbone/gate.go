@@ -176,8 +176,10 @@ func (b *Backbone) admitsHello(nc *nats.Conn, m *nats.Msg, h head, body []byte) 
 }
 
 // hearsKin reports whether broker n runs with this cluster's id. An empty namesake must not displace it.
+// A peer that is up counts even if its hellos are late, because only the membership allows for pauses and a busy machine.
 func (b *Backbone) hearsKin(n uint8) bool {
-	return hasBit(b.gate.kin.Load()&b.greetedSince(time.Now().Add(-b.config.Silence)), n)
+	runs := b.heardBy[n].Load() != 0 || hasBit(b.greetedSince(time.Now().Add(-b.config.Silence)), n)
+	return runs && hasBit(b.gate.kin.Load(), n)
 }
 
 // helloJudgment says whether a hello passes the check of the secret, and why.

@@ -1,8 +1,10 @@
 package backbone
 
 import (
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -94,4 +96,42 @@ func TestAnEmptyNamesakeDisplacesNoRunningBroker(t *testing.T) {
 	if downs, ups := c.live["b1"].count("down", "b2"), empty.count("up", "b1"); downs != 0 || ups != 0 {
 		t.Errorf("b1 has lost b2 %d times, and has come up at the namesake %d times, want neither", downs, ups)
 	}
+}
+
+func TestAnEmptyNamesakeDisplacesNoBrokerDuringAPause(t *testing.T) {
+	t.Parallel()
+	s, member := newNATS(t, server.Options{}), &marked{address: "here"}
+	member.cluster.Store(1)
+	var pause sync.RWMutex // While it is held, the members send no hellos, and their timeouts rest.
+	c := newCluster(t, 2, func(c *Config) {
+		onNATS(s, "")(c)
+		c.Exceptions, c.Silence = member, time.Second
+		c.Beat = func() []byte {
+			pause.RLock()
+			defer pause.RUnlock()
+			return nil
+		}
+	})
+	c.startAll()
+	empty := newCluster(t, 2, func(c *Config) {
+		onNATS(s, "")(c)
+		c.Exceptions, c.Silence = &marked{address: "here"}, time.Hour // So its hellos go on echoing b1's epoch.
+	}).start("b2")
+	awaitMessages := func(n uint64) {
+		wait.For(t, "the namesake to connect", func() bool { return empty.b.uplink.remotes[Beats].link.Load() != nil })
+		link := empty.b.uplink.remotes[Beats].link.Load()
+		n += link.Stats().OutMsgs
+		wait.For(t, "many hellos of the namesake", func() bool { return link.Stats().OutMsgs > n })
+	}
+	awaitMessages(10)
+	func() {
+		pause.Lock()
+		defer pause.Unlock()
+		awaitMessages(4 * uint64(c.live["b1"].b.config.Silence/helloEvery)) // With their padding, these take twice the Silence.
+	}()
+	awaitMessages(10)
+	if downs := c.live["b1"].count("down", "b2"); downs != 0 {
+		t.Fatalf("b1 has lost b2 %d times, want never", downs)
+	}
+	c.expectTraffic(t)
 }
