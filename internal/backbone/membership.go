@@ -270,6 +270,9 @@ func (m *membership) tick(now time.Time, late time.Duration) (interval time.Dura
 	}
 	var opening, overdue uint64
 	patience := m.patience(now, others)
+	if u := m.b.uplink; u != nil {
+		u.dialer.isBusy.Store(patience > overdueAfter)
+	}
 	for _, c := range m.b.conns {
 		awaited := c.out.tick(now, late, patience)
 		if awaited.opening|awaited.unacked != 0 {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// natsTimeout bounds a dial, and then the login. It is also the time between two pings.
+	// natsTimeout bounds a dial, and then the login, unless the machine is busy. It is also the time between two pings.
 	natsTimeout = time.Second
 	// natsWriteTimeout ends a connection whose socket stays full. A write that waits keeps nats.go from sending pings.
 	natsWriteTimeout = 3 * time.Second
@@ -43,6 +43,17 @@ type natsDialer struct {
 	urls   []url.URL
 	// isTLSFirst is true if the last server wanted the TLS handshake before its greeting (handshake_first).
 	isTLSFirst atomic.Bool
+	// isBusy is true while this process is often paused, or starved. The membership sets it.
+	isBusy atomic.Bool
+}
+
+// timeout returns how long a server may take to answer. On a busy machine it grows like the peers' timeouts.
+// Otherwise a slow broker would leave a sound server, and then fail to log in again.
+func (d *natsDialer) timeout() time.Duration {
+	if d.isBusy.Load() {
+		return busySilenceFactor * natsTimeout
+	}
+	return natsTimeout
 }
 
 // newNATSDialer returns a dialer for c.NATS. REQUIRES: c is valid.
@@ -74,7 +85,7 @@ func (d *natsDialer) logIn(ctx context.Context, s natsServer, isTLSFirst bool, o
 	if err != nil {
 		return nil, err
 	}
-	socket, err := (&net.Dialer{Timeout: natsTimeout}).DialContext(ctx, "tcp", s.address())
+	socket, err := (&net.Dialer{Timeout: d.timeout()}).DialContext(ctx, "tcp", s.address())
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +107,7 @@ func (d *natsDialer) logIn(ctx context.Context, s natsServer, isTLSFirst bool, o
 // options returns the options of all connections, with the given ones added.
 func (d *natsDialer) options(s natsServer, added []nats.Option) (nats.Options, error) {
 	o := nats.GetDefaultOptions()
-	o.Servers, o.AllowReconnect, o.Timeout = []string{s.url.String()}, false, natsTimeout
+	o.Servers, o.AllowReconnect, o.Timeout = []string{s.url.String()}, false, d.timeout()
 	o.PingInterval, o.MaxPingsOut = natsTimeout, 2
 	o.FlusherTimeout, o.ReconnectOnFlusherError = natsWriteTimeout, true // Without AllowReconnect, that closes the connection.
 	// As in nats.go, one URL with TLS demands it of all servers.

@@ -121,7 +121,7 @@ func (u *uplink) stay(ctx context.Context) natsServer {
 // connection if its client reads too slowly. The peers should not take that for this broker's crash.
 func (u *uplink) outlivesLoss() bool {
 	beats := u.remotes[Beats].link.Load()
-	err := beats.FlushTimeout(natsTimeout / 2)
+	err := beats.FlushTimeout(u.dialer.timeout() / 2)
 	if err != nil {
 		u.b.config.Logger.Warn("lost the connection to NATS", "server", beats.server.address(), "err", cmp.Or(beats.LastError(), err))
 		return false
