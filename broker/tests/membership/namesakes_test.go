@@ -19,6 +19,8 @@ func expectService(c *bt.Cluster) {
 		p := bt.Confirming(c.T, c.Address(name))
 		p.Declare("q", bt.DurableQueue)
 		p.PublishNumbers("q", 1)
+		p.ExpectAck(1)
+		p.Socket.Close() // Otherwise the broker's stop would wait seconds for this client.
 		if failed := c.Brokers[name].Failed(); len(failed) > 0 {
 			c.T.Errorf("%s has stopped with %v, want it to run", name, <-failed)
 		}

@@ -18,8 +18,11 @@ func withSecret(secret string) func(*broker.Config) {
 	return func(c *broker.Config) { c.ClusterSecret = secret }
 }
 
+// loggingTo copies a broker's log. A failed test still shows each broker's last lines.
 func loggingTo(w *waiter) func(*broker.Config) {
-	return func(c *broker.Config) { c.Logger = slog.New(slog.NewTextHandler(w, nil)) }
+	return func(c *broker.Config) {
+		c.Logger = slog.New(slog.NewMultiHandler(c.Logger.Handler(), slog.NewTextHandler(w, nil)))
+	}
 }
 
 // restartWith restarts one broker with another secret, and waits until it reaches all others.
