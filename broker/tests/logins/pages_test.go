@@ -2,6 +2,7 @@ package logins
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -35,8 +36,10 @@ type pageLogin func(*testing.T, *bt.WebSocket) bool
 func bySTOMP(headers string) pageLogin {
 	return func(t *testing.T, web *bt.WebSocket) bool {
 		bt.ValueOf[int](t)(web.Write([]byte("CONNECT" + strings.ReplaceAll(headers, " ", "\n") + "\n\n\x00")))
-		answer := bt.ValueOf[ws.Frame](t)(ws.ReadFrame(web.Conn))
-		return strings.HasPrefix(string(answer.Payload), "CONNECTED")
+		header := bt.ValueOf[ws.Header](t)(ws.ReadHeader(web.Conn))
+		answer := make([]byte, header.Length)
+		bt.ValueOf[int](t)(io.ReadFull(web.Conn, answer))
+		return strings.HasPrefix(string(answer), "CONNECTED")
 	}
 }
 
