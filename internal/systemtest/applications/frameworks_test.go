@@ -27,6 +27,8 @@ type framework struct {
 	queue string
 	// policy, if set, is stored before the programs start.
 	policy string
+	// flags are those that the manual gives the brokers of this framework.
+	flags []string
 }
 
 var (
@@ -54,7 +56,7 @@ rabbit_qos_prefetch_count = 50`),
 	watermill    = framework{name: "watermill", command: watermillCommand}
 	nest         = framework{name: "nestjs", command: node("nest.js"), failsOver: true}
 	cloudAMQP    = framework{name: "amqp-client.js", command: node("cloudamqp.js")}
-	moleculer    = framework{name: "moleculer", command: node("moleculer.js"), queue: "MOL.REQ.worker"}
+	moleculer    = framework{name: "moleculer", command: node("moleculer.js"), queue: "MOL.REQ.worker", flags: []string{"--memory-queue-grace", "2s"}}
 )
 
 // unavailable is the exit status of an installation that this machine lacks the tools for.

@@ -51,7 +51,7 @@ func startSite(t *testing.T, f framework, flags ...string) *site {
 	if *keep != "" {
 		s.dir = filepath.Join(*keep, strings.ReplaceAll(t.Name(), "/", "-")+"-"+strconv.Itoa(os.Getpid()))
 	}
-	config := testcluster.Config{Binary: systemtest.Binary(t), Dir: s.dir, Brokers: 3, Args: flags}
+	config := testcluster.Config{Binary: systemtest.Binary(t), Dir: s.dir, Brokers: 3, Args: append(flags, f.flags...)}
 	testsupport.SetUp(t, wait.Patience, func(ctx context.Context) (err error) {
 		s.Cluster, err = testcluster.Start(ctx, config)
 		return err
