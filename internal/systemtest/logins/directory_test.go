@@ -8,6 +8,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
 )
 
+// everyVhost is for the tests of tags. Without a query for access, the broker would not start.
+const everyVhost = "auth_ldap.queries.vhost_access = {constant, true}\n"
+
 const directoryQueries = `[{rabbitmq_auth_backend_ldap, [
   {tag_queries, [
     {administrator, {in_group, "cn=admins,ou=far,dc=x"}},
@@ -47,7 +50,7 @@ func TestQueriesOutlastReferralsAndLimitsAndKnowTheClient(t *testing.T) {
 
 func TestAnAttributeThatCannotBeSearchedProvesNoAbsence(t *testing.T) {
 	systemtest.Suite(t)
-	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+`auth_ldap.queries.tags = [`+
+	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+everyVhost+`auth_ldap.queries.tags = [`+
 		`{management, {'not', {in_group, "cn=4,ou=many,dc=x"}}}, {monitoring, {'not', {in_group, "cn=staff,dc=x", "membr"}}},`+
 		`{policymaker, {'not', {in_group_nested, "cn=staff,dc=x", "membr"}}}]`+"\n")
 	if got, want := whoIs(t, b, "alice", "secret"), "alice[management]"; got != want {
@@ -57,7 +60,7 @@ func TestAnAttributeThatCannotBeSearchedProvesNoAbsence(t *testing.T) {
 
 func TestAnIncompleteAnswerProvesNoAbsence(t *testing.T) {
 	systemtest.Suite(t)
-	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+`auth_ldap.queries.tags = [`+
+	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+everyVhost+`auth_ldap.queries.tags = [`+
 		`{management, {in_group_nested, "cn=0,ou=many,dc=x"}}, {monitoring, {'not', {in_group_nested, "cn=4,ou=many,dc=x"}}},`+
 		`{policymaker, {'not', {exists, "cn=a,ou=far,dc=x"}}}, {administrator, {'not', {exists, "no DN"}}}]`+"\n")
 	for user, want := range map[string]string{"bob": "bob[monitoring]", "carol": "carol[management]"} {
