@@ -286,6 +286,7 @@ func (b *simBackbone) Heard(from string) time.Time {
 // DeadLane implements carrier. In the simulation all links to a peer die together.
 func (b *simBackbone) HasLeft(string) bool                    { return false }
 func (b *simBackbone) IsQuiet(string) bool                    { return false }
+func (b *simBackbone) IsSwitching(string) bool                { return false }
 func (b *simBackbone) DeadLane(string) (backbone.Class, bool) { return 0, false }
 func (b *simBackbone) Detour(string) string                   { return "" }
 

@@ -39,6 +39,7 @@ type Backbone struct {
 	dead     [maxBrokers]atomic.Uint32 // by broker number: 1 + the class of a dead lane, else 0
 	heard    [maxBrokers]atomic.Int64  // by broker number: when that broker was last heard, as the time since b.began
 	left     [maxBrokers]atomic.Bool   // by broker number: see HasLeft
+	switches [maxBrokers]atomic.Int64  // by broker number: until when IsSwitching is true, as the time since b.began
 	quiet    atomic.Uint64             // bit n is set while this broker and broker n are a quiet pair
 	began    time.Time
 	// lostRoutes carries the numbers of the brokers whose routes were lost, for watchRoutes.

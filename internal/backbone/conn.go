@@ -120,6 +120,8 @@ func (c *conn) receiveFrame(b []byte, via uint8) {
 	case kindHello, kindLeave, kindLeft, kindAlert:
 		c.receiveMember(h, rest, via)
 	case kindPadding:
+	case kindSwitch:
+		c.b.noteSwitch(h.sender)
 	case kindKnock:
 		c.receiveKnock(h, rest)
 	case kindBeat:

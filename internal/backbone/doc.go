@@ -39,7 +39,7 @@
 //
 // Routes are mutual TLS, with the operator's certificates or with a key that is derived from the cluster's
 // secret (secret_key.go). They are plain text only on loopback without a secret, and while a cluster may have
-// members of release 0.7.0 (transition.go).
+// members of release 0.7.0 (transition.go). A broker announces its switch to encryption with "switch" frames.
 //
 // # Names
 //
@@ -106,6 +106,7 @@
 //	hello     … | incarnation 8 | heard 8 | flags 1 | hash of names 8
 //	leave     …
 //	alert     …
+//	switch    …
 //	left      … | your epoch 8
 //	datagram  … | payload
 //	data      … | total 4 | offset 4 | n 1 | n × (recipient 1 | generation 4 | number 8) | payload

@@ -23,6 +23,7 @@ const (
 	kindAlert
 	kindPadding
 	kindKnock
+	kindSwitch
 )
 
 func (k kind) holdsHello() bool { return k == kindHello || k == kindBeat }
@@ -92,7 +93,7 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 		return head{}, nil, errFrame
 	}
 	h = head{kind: kind(b[0]), sender: b[1], epoch: binary.LittleEndian.Uint64(b[2:])}
-	if h.kind < kindHello || h.kind > kindKnock || h.sender >= maxBrokers || h.epoch == 0 {
+	if h.kind < kindHello || h.kind > kindSwitch || h.sender >= maxBrokers || h.epoch == 0 {
 		return head{}, nil, errFrame
 	}
 	return h, b[headSize:], nil
@@ -112,7 +113,7 @@ func appendControl(dst []byte, h head, c control) []byte {
 			dst = append(dst, flags)
 		}
 		return dst
-	case kindLeave, kindAlert:
+	case kindLeave, kindAlert, kindSwitch:
 		return dst
 	case kindKnock:
 		dst = le.AppendUint64(dst, c.pair)
@@ -165,7 +166,7 @@ func parseBeat(b []byte) (hello, datagram []byte, err error) {
 var controlSizes = [...]int{
 	kindHello: 16, kindLeave: 0, kindLeft: 8, kindDatagram: -1, kindData: -1,
 	kindOpen: 12, kindProbe: 20, kindAck: 28, kindGap: 12, kindDetour: -1, kindBeat: -1, kindAlert: 0,
-	kindPadding: -1, kindKnock: 9,
+	kindPadding: -1, kindKnock: 9, kindSwitch: 0,
 }
 
 // parseControl decodes the bytes after the head of a control frame.
@@ -183,7 +184,7 @@ func parseControl(k kind, b []byte) (control, error) {
 	case kindHello:
 		c.incarnation, c.heard = le.Uint64(b), le.Uint64(b[8:])
 		return c, nil
-	case kindLeave, kindAlert:
+	case kindLeave, kindAlert, kindSwitch:
 		return c, nil
 	case kindKnock:
 		if b[8] > 1 {

@@ -9,7 +9,7 @@ import (
 
 func TestFramesReadBackAsWritten(t *testing.T) {
 	v := control{incarnation: 1, heard: 2, yours: 3, generation: 4, number: 5, received: 6, consumed: -7}
-	for k := kindHello; k <= kindKnock; k++ {
+	for k := kindHello; k <= kindSwitch; k++ {
 		if controlSizes[k] < 0 {
 			continue
 		}

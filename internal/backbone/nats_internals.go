@@ -85,7 +85,7 @@ func (b *Backbone) watchRoutes() {
 			switchDue = time.After(b.switchDelay())
 			continue
 		case <-switchDue:
-			b.followStage()
+			b.followStage(ctx)
 			continue
 		case name := <-forgotten:
 			err := embeddedOf(b).redial(name)

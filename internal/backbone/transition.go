@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Releases up to 0.7.0 talk plain text, and log in with a password that an eavesdropper can reuse. A cluster leaves
@@ -36,8 +38,14 @@ const (
 	PlainEnded Stage = "plain-ended"
 )
 
-// switchPause separates the restarts of the brokers' servers when plain text ends, so that a majority stays connected.
-const switchPause = time.Second
+const (
+	// switchPause separates the restarts of the brokers' servers when plain text ends, so that a majority stays connected.
+	switchPause = time.Second
+	// A broker announces that restart several times, with helloEvery after each, because a frame may be lost.
+	switchAnnouncements = 3
+	// switchGrace is how long after an announcement a lost route doesn't suggest the end of a broker.
+	switchGrace = 5 * time.Second
+)
 
 // Transition holds a broker's Stage. Any goroutine may call its methods. A nil Transition is at PlainEnded.
 type Transition struct {
@@ -102,10 +110,40 @@ func (b *Backbone) switchDelay() time.Duration {
 }
 
 // followStage restarts the server if it doesn't fit the stage. REQUIRES: called by watchRoutes.
-func (b *Backbone) followStage() {
-	if embeddedOf(b).allowsPlain != b.config.allowsPlain() {
-		b.restartEmbedded()
+func (b *Backbone) followStage(ctx context.Context) {
+	wasPlain := embeddedOf(b).allowsPlain
+	if wasPlain == b.config.allowsPlain() {
+		return
 	}
+	if wasPlain { // In the other direction, the peers may have a release that doesn't know the announcement.
+		b.announceSwitch(ctx)
+	}
+	b.restartEmbedded()
+}
+
+// announceSwitch prepares both ends of each route for the restart, which would look like a kill of the other end.
+func (b *Backbone) announceSwitch(ctx context.Context) {
+	for range switchAnnouncements {
+		for _, n := range b.roster().others {
+			if b.epochs[n].Load() != 0 {
+				b.noteSwitch(n)
+				b.control(Beats, n, kindSwitch, control{})
+			}
+		}
+		if base.Sleep(ctx, helloEvery) != nil {
+			return
+		}
+	}
+}
+
+// noteSwitch records that the route to peer n is about to close, because one of its ends switches to encryption.
+func (b *Backbone) noteSwitch(n uint8) { b.switches[n].Store(int64(time.Since(b.began) + switchGrace)) }
+
+// IsSwitching reports whether this broker or a peer has just announced its switch to encryption. The peer then goes
+// down for a moment, although it lives. The result is false if the peer has announced its stop.
+func (b *Backbone) IsSwitching(peer string) bool {
+	n, ok := b.other(peer)
+	return ok && !b.left[n].Load() && time.Since(b.began) < time.Duration(b.switches[n].Load())
 }
 
 // learnStage probes peer n once after it has come up, because the server's own routes don't report a stage. The last

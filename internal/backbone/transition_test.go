@@ -76,6 +76,23 @@ func TestARecordingOfThePlainTimeAdmitsNobodyAfterIt(t *testing.T) {
 	}
 }
 
+func TestASwitchIsKnownAtBothEndsOfItsRoutes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2, atStages(map[string]Stage{"b1": PlainAllowed, "b2": PlainAllowed}))
+	c.startAll()
+	b1, b2 := c.live["b1"], c.live["b2"]
+	if b1.b.IsSwitching("b2") || b2.b.IsSwitching("b1") {
+		t.Fatal("a broker counts as switching before the end of plain text")
+	}
+	downs := b2.count("down", "b1")
+	b1.b.config.Transition.Advance(PlainEnded)
+	b2.awaitCount(t, "down", "b1", downs+1)
+	if own, other := b1.b.IsSwitching("b2"), b2.b.IsSwitching("b1"); !own || !other {
+		t.Errorf("IsSwitching is %t at the broker that switches, and %t at its peer, want true at both", own, other)
+	}
+	wait.For(t, "the switch to end", func() bool { return !b1.b.IsSwitching("b2") && !b2.b.IsSwitching("b1") })
+}
+
 func TestABrokerTakesOverALaterStage(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -131,6 +131,7 @@ func (b testBackbone) Broadcast(c backbone.Class, payload []byte) error {
 func (testBackbone) Writable(backbone.Class, string, int) bool             { return true }
 func (testBackbone) Consumed(backbone.Class, string, int)                  {}
 func (testBackbone) Heard(string) time.Time                                { return time.Now() }
+func (testBackbone) IsSwitching(string) bool                               { return false }
 func (testBackbone) HasLeft(string) bool                                   { return false }
 func (testBackbone) IsQuiet(string) bool                                   { return false }
 func (testBackbone) DeadLane(string) (backbone.Class, bool)                { return 0, false }

@@ -75,8 +75,8 @@ func (c *Cluster) PeerDown(name string) {
 	c.forgetReports(name)
 	c.Elections.PeerDown(name)
 	if c.Routes.Lives(name) {
-		// Only the route is broken. The groups will get leaders that reach the peer, so its clients can keep their
-		// unacked deliveries.
+		// Only the route is broken. It will be back, or the groups will get leaders that reach the peer. So its clients
+		// can keep their unacked deliveries.
 		c.suspendSessions(name)
 	} else {
 		c.reportLoss(name)

@@ -20,6 +20,7 @@ type Backbone interface {
 	Detour(to string) (by string)
 	HasLeft(name string) bool
 	IsQuiet(peer string) bool
+	IsSwitching(peer string) bool
 	Reopen(c backbone.Class, to string)
 	Leave(context.Context) error
 	Close() error
@@ -39,6 +40,7 @@ func (noBackbone) Consumed(backbone.Class, string, int)                  {}
 func (noBackbone) Heard(string) time.Time                                { return time.Time{} }
 func (noBackbone) HasLeft(string) bool                                   { return false }
 func (noBackbone) IsQuiet(string) bool                                   { return false }
+func (noBackbone) IsSwitching(string) bool                               { return false }
 func (noBackbone) DeadLane(string) (backbone.Class, bool)                { return 0, false }
 func (noBackbone) Detour(string) string                                  { return "" }
 func (noBackbone) Reopen(backbone.Class, string)                         {}

@@ -244,9 +244,10 @@ func (e *election) TellCommits(to string) {
 	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
 }
 
-// NeverReached, Heard, Transfer and HasMember implement gateway.Peers, through which the group's gateway server
-// asks about the other brokers.
+// NeverReached, Switching, Heard, Transfer and HasMember implement gateway.Peers, through which the group's gateway
+// server asks about the other brokers.
 func (e *election) NeverReached() []string      { return e.Peers.Unmet() }
+func (e *election) Switching() []string         { return e.Routes.Switching() }
 func (e *election) Heard(name string) time.Time { return e.Routes.Heard(name) }
 func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.loop.Now(), to) }
 

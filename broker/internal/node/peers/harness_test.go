@@ -59,7 +59,8 @@ type testBackbone struct {
 	from    string
 }
 
-func (testBackbone) Heard(string) time.Time { return time.Now() }
+func (testBackbone) Heard(string) time.Time  { return time.Now() }
+func (testBackbone) IsSwitching(string) bool { return false }
 
 func (b testBackbone) Send(_ backbone.Class, to string, payload []byte) error {
 	return elect.ParseMessages(payload, func(m elect.Message) { b.network[to].Receive(time.Now(), b.from, m) })

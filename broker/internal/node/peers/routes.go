@@ -311,12 +311,22 @@ func (r *Routes) Missed() map[string]int {
 	return r.mu.counts
 }
 
-// Lives reports whether the named broker is alive: either this broker reaches it, or other brokers
-// relay its reports.
+// Lives reports whether the named broker is alive: this broker reaches it, other brokers relay its reports, or its
+// route is only switching to encryption.
 func (r *Routes) Lives(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.isReported(brokenRoute{by: name, missed: r.layout.Self()}) || r.peers.Trusted(name)
+	return r.isReported(brokenRoute{by: name, missed: r.layout.Self()}) || r.peers.Trusted(name) || r.lanes.Backbone().IsSwitching(name)
+}
+
+// Switching returns the brokers that may have clients, and whose routes to this broker are switching to encryption.
+func (r *Routes) Switching() (names []string) {
+	for _, name := range r.layout.Names() {
+		if r.lanes.Backbone().IsSwitching(name) && !r.layout.IsStandby(name) && !r.peers.IsWiped(name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // Heard returns when a trusted broker was last heard from, and zero for other brokers.

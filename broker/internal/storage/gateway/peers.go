@@ -12,6 +12,8 @@ var ErrOneReplica = errors.New("only one broker has the group: no other broker c
 type Peers interface {
 	// NeverReached returns the brokers that this broker has not reached since it started.
 	NeverReached() []string
+	// Switching returns the brokers that may be unreachable for a moment, because their routes switch to encryption.
+	Switching() []string
 	// Heard returns when a broker was last heard from.
 	Heard(broker string) time.Time
 	// Transfer makes another broker the leader of the group.
@@ -32,6 +34,7 @@ type Peers interface {
 type noPeers struct{}
 
 func (noPeers) NeverReached() []string { return nil }
+func (noPeers) Switching() []string    { return nil }
 func (noPeers) Heard(string) time.Time { return time.Time{} }
 func (noPeers) Transfer(string) error  { return ErrOneReplica }
 func (noPeers) ShareSyncs(string)      {}

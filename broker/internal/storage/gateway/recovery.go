@@ -14,7 +14,8 @@ import (
 // others, and then waits for all other sessions.
 //
 // The leader awaits each living broker, and each broker that it has never reached. If a session doesn't resume, these
-// limits apply, counted from the call of Server.Lead. "Silent" means not heard from within AliveTime.
+// limits apply, counted from the call of Server.Lead. "Silent" means not heard from within AliveTime. A broker whose
+// route is switching to encryption (Peers.Switching) counts as living, and never as silent.
 //
 //	the broker                                     is awaited
 //	has sent its whole report                      without a limit, unless its session is suspended
@@ -69,7 +70,7 @@ func (srv *Server) beginRecovery() {
 	// A broker may be reached between the next two calls. In this order it is then in both lists. In the opposite
 	// order it would be in neither, and would not be awaited.
 	r.neverReached = srv.peers.NeverReached()
-	for _, broker := range slices.Concat(r.neverReached, srv.living()) {
+	for _, broker := range slices.Concat(r.neverReached, srv.living(), srv.peers.Switching()) {
 		r.awaited[broker] = true
 	}
 	r.began = srv.loop.Now()
@@ -157,7 +158,7 @@ func (srv *Server) giveUpNeverReached() {
 // alive reports whether a broker was heard from so recently that the leader still waits for that broker's session.
 // The wait ends MaxRecoveryTimeout after the recovery began, however alive the broker is.
 func (srv *Server) alive(broker string, now time.Time) bool {
-	if now.Sub(srv.peers.Heard(broker)) > AliveTime {
+	if now.Sub(srv.peers.Heard(broker)) > AliveTime && !slices.Contains(srv.peers.Switching(), broker) {
 		return false
 	}
 	return now.Before(srv.recovery.began.Add(MaxRecoveryTimeout))

@@ -254,6 +254,27 @@ func TestRecoveryWaitsForBrokerReachedAtItsStart(t *testing.T) {
 }
 
 // heardPeers and unreachedPeers each let a test override one method of Peers.
+type switchingPeers struct {
+	noPeers
+	names []string
+}
+
+func (p *switchingPeers) Switching() []string { return p.names }
+
+func TestRecoveryWaitsForABrokerThatSwitchesToEncryption(t *testing.T) {
+	now := time.Now()
+	srv := NewServer(newTestLoop(func() time.Time { return now }), entry.GroupID(1), func() []string { return []string{"b1", "b3"} })
+	peers := &switchingPeers{names: []string{"b2"}}
+	srv.JoinCluster(peers)
+	wait := recoveryCheck(t, srv, &now)
+	srv.Suspect("b2")
+	leadWith(srv, "b1", "b3")
+	wait(SuspectTimeout, true)
+	wait(RecoveryTimeout, true)
+	peers.names = nil // b2 has not come back.
+	wait(0, false)
+}
+
 type heardPeers struct {
 	noPeers
 	heard func(string) time.Time
