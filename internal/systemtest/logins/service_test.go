@@ -139,7 +139,7 @@ func TestTheServiceGetsRabbitMQsRequestsForEachProtocol(t *testing.T) {
 
 func TestATagForOneVhostMakesNoAdministrator(t *testing.T) {
 	systemtest.Suite(t)
-	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+`auth_ldap.queries.tags = [`+
+	b := start(t, mirrorMQ(t), startSlapd(t).settings()+directorySettings+everyVhost+`auth_ldap.queries.tags = [`+
 		`{management, {equals, "${username}${vhost}", "bob/"}}, {administrator, {equals, "${username}${vhost}", "alice/"}}]`+"\n")
 	for _, c := range []struct {
 		user, path string
