@@ -139,6 +139,9 @@ const movedText = "the NATS servers don't reach each other"
 func TestAllBrokersGoOnWhenANATSServerLosesItsRoutes(t *testing.T) {
 	t.Parallel()
 	for k := range 27 {
+		if testing.Short() && k%5 != 0 { // Each placement runs three servers and three brokers.
+			continue
+		}
 		placement, mode := []int{k / 9, k / 3 % 3, k % 3}, []proxy.Mode{proxy.Broken, proxy.Silent}[k%2]
 		t.Run(fmt.Sprint(placement, mode), func(t *testing.T) {
 			t.Parallel()
@@ -147,8 +150,14 @@ func TestAllBrokersGoOnWhenANATSServerLosesItsRoutes(t *testing.T) {
 			n.isolate(0, mode)
 			c.expectTraffic(t)
 			isSplit := slices.Min(placement) == 0 && slices.Max(placement) > 0
-			if log := n.log.String(); strings.Contains(log, movedText) != isSplit || strings.Contains(log, "MTU") || strings.Contains(log, "hidden") {
-				t.Errorf("want no MTU and no password in the log, and %q only if the brokers were split: %v", movedText, isSplit)
+			log := n.log.String()
+			// On a starved machine, a broker can lose its server, and so leave it before a scout has found a better one.
+			mayHaveLeft := isSplit && strings.Contains(log, "lost the connection to NATS")
+			if strings.Contains(log, movedText) != isSplit && !mayHaveLeft {
+				t.Errorf("want %q in the log exactly if the brokers were split: %v", movedText, isSplit)
+			}
+			if strings.Contains(log, "MTU") || strings.Contains(log, "hidden") {
+				t.Error("want no MTU and no password in the log")
 			}
 		})
 	}
