@@ -109,7 +109,7 @@ func TestCheckFailsAsServeDoes(t *testing.T) {
 		{exit.Failure, "--pprof " + l.Addr().String(), "pprof: listen tcp " + l.Addr().String()},
 		{exit.Failure, "--max-connections 1000000000", "max connections 1000000000"},
 		{exit.Failure, "--data " + filepath.Join(file, "data"), "data directory: "},
-		{exit.Failure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0", ": the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join"},
+		{exit.Failure, "--data " + alone + " --name b1 --cluster b1=127.0.0.1:0 --founders majority", ": the data belong to a standalone broker: to keep them, start it alone, run mirrormq cluster open and let the others join"},
 		{exit.Failure, "--name b1 --cluster b1=0.0.0.0:0", "routes on 0.0.0.0:0 need TLS or a secret"},
 		{exit.Damaged, "--data " + damaged, "is not an incarnation"},
 		{exit.Damaged, "--data " + emptied, "the log is missing"},
