@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +22,9 @@ const (
 	reconnectWait = 50 * time.Millisecond
 	// handshakeTime bounds the handshake.
 	handshakeTime = 10 * time.Second
+	// firstHandshakeTime bounds the first handshake of a reconnect, and each further one gets twice the time. A server
+	// that restarts or reloads can leave a handshake hanging, and the peers count this broker as down meanwhile.
+	firstHandshakeTime = 500 * time.Millisecond
 	// readBytes is the size of one read. The server never writes more than this at once.
 	readBytes = 64 << 10
 	// batchBytes bounds the total size of the small items that are copied together for one write. A
@@ -75,7 +79,7 @@ func newLocal(c *conn) (*local, error) {
 	if c.takesRequests() {
 		l.requests = []byte(askSubject(c.b.config.Cluster) + " ")
 	}
-	r, err := l.dial()
+	r, err := l.dial(handshakeTime)
 	if err != nil {
 		return nil, err
 	}
@@ -96,6 +100,7 @@ func (l *local) run(r *bufio.Reader) {
 		default:
 		}
 		l.c.disconnected(err)
+		patience := firstHandshakeTime
 		for r = nil; r == nil; {
 			wait := time.NewTimer(reconnectWait)
 			select {
@@ -104,20 +109,22 @@ func (l *local) run(r *bufio.Reader) {
 				return
 			case <-wait.C:
 			}
-			r, _ = l.dial() // If the dial fails, the loop tries again.
+			if r, err = l.dial(patience); errors.Is(err, os.ErrDeadlineExceeded) { // After any error, the loop tries again.
+				patience = min(2*patience, handshakeTime)
+			}
 		}
 	}
 }
 
 // dial makes a connection with its subscriptions.
-func (l *local) dial() (*bufio.Reader, error) {
+func (l *local) dial(patience time.Duration) (*bufio.Reader, error) {
 	embedded := embeddedOf(l.c.b)
 	pipe, err := embedded.InProcessConn()
 	if err != nil {
 		return nil, err
 	}
 	r := bufio.NewReaderSize(pipe, readBytes)
-	if err = l.handshake(pipe, r, embedded.users[l.c.class]); err == nil && !l.setPipe(pipe) {
+	if err = l.handshake(pipe, r, embedded.users[l.c.class], patience); err == nil && !l.setPipe(pipe) {
 		err = ErrClosed
 	}
 	if err != nil {
@@ -138,8 +145,8 @@ func (l *local) setPipe(pipe net.Conn) bool {
 }
 
 // handshake authenticates and subscribes, and waits until the server has done both.
-func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User) error {
-	if err := pipe.SetDeadline(time.Now().Add(handshakeTime)); err != nil {
+func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User, patience time.Duration) error {
+	if err := pipe.SetDeadline(time.Now().Add(patience)); err != nil {
 		return err
 	}
 	if info, err := readLine(r); err != nil || !bytes.HasPrefix(info, []byte("INFO ")) {
@@ -158,9 +165,9 @@ func (l *local) handshake(pipe net.Conn, r *bufio.Reader, user *server.User) err
 	if l.requests != nil {
 		greeting = fmt.Appendf(greeting, "SUB %s%s\r\n", l.requests, requestsID)
 	}
-	if _, err := pipe.Write(append(greeting, "PING\r\n"...)); err != nil {
-		return err
-	}
+	// The pipe has no buffer. A server that refuses the client writes its error and reads no more, so this end must
+	// read while it writes. A failed write shows in the reads, and the caller's close ends a waiting one.
+	go func() { _, _ = pipe.Write(append(greeting, "PING\r\n"...)) }()
 	for {
 		line, err := readLine(r)
 		if err != nil {

@@ -47,8 +47,10 @@ func (r *reader) awaitArrival(q *queueState) {
 	ch, taken := r.channel(0, q.Vhost), 0
 	wait.Until(r.t, "the messages of "+q.Name, func() error {
 		for ; taken < len(q.Messages); taken++ {
-			if _, found, err := ch.Get(q.Name, false); !found {
-				return fmt.Errorf(systemtest.BrokenPromise+"%d messages have arrived (error: %v), want %d", taken, err, len(q.Messages))
+			_, found, err := ch.Get(q.Name, false)
+			must(r.t, err) // A later try would only say that the channel is closed.
+			if !found {
+				return fmt.Errorf(systemtest.BrokenPromise+"%d messages have arrived, want %d", taken, len(q.Messages))
 			}
 		}
 		return nil
