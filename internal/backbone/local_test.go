@@ -144,7 +144,7 @@ func TestHandshakeSkipsMessagePayloads(t *testing.T) {
 	b := newBackbone(Config{Name: "b1", Peers: map[string]string{"b1": "", "b2": ""}}.withDefaults())
 	l := &local{c: b.conns[Gateway]}
 	r := bufio.NewReaderSize(ours, readBytes)
-	testsupport.Must(t, l.handshake(ours, r, &server.User{Username: "u", Password: "p"}))
+	testsupport.Must(t, l.handshake(ours, r, &server.User{Username: "u", Password: "p"}, handshakeTime))
 	if line, err := readLine(r); err != nil || string(line) != "last" {
 		t.Errorf("the line after the handshake is %q, %v; want \"last\"", line, err)
 	}
