@@ -82,7 +82,7 @@ func startGrowing(t *testing.T) *growing {
 		t.Fatal(err)
 	}
 	g := &growing{run: startConfig(t, Config{Dir: directory(t), Brokers: 1, Alone: true, Args: []string{"--cluster-secret-file", secret}})}
-	g.cluster.Ledger.leadersHandOver()
+	g.cluster.Ledger.LeadersHandOver()
 	var err error
 	g.load, err = g.cluster.StartLoad(g.ctx, LoadConfig{
 		Queue: "grown", Also: []string{"grown-2", "grown-3", "grown-4"}, Arguments: joinArguments, Rate: growRate, Window: 100, Size: 1024, Seed: g.seed,

@@ -126,7 +126,7 @@ func startJoining(t *testing.T) *joining {
 		j.must(f.Wait(j.ctx))
 		j.must(f.Stop(j.ctx))
 	}
-	j.cluster.Ledger.leadersHandOver()
+	j.cluster.Ledger.LeadersHandOver()
 	var err error
 	j.load, err = j.cluster.StartLoad(j.ctx, LoadConfig{
 		Queue: worked[0], Also: worked[1:], Arguments: joinArguments, Rate: joinRate / 3 / joinGroups, Window: 100, Size: 1024, Seed: j.seed,

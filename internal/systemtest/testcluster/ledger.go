@@ -215,11 +215,11 @@ func (l *Ledger) allWell(since time.Duration) bool {
 	return true
 }
 
-// leadersHandOver records that leadership may be transferred from now on, while all brokers are healthy.
-func (l *Ledger) leadersHandOver() { l.handOverUntil(math.MaxInt64) }
+// LeadersHandOver records that leadership may be transferred from now on, while all brokers are healthy.
+func (l *Ledger) LeadersHandOver() { l.handOverUntil(math.MaxInt64) }
 
-// leadersStay records that the transfers have ended.
-func (l *Ledger) leadersStay() { l.handOverUntil(l.timeline.now()) }
+// LeadersStay records that the transfers have ended.
+func (l *Ledger) LeadersStay() { l.handOverUntil(l.timeline.now()) }
 
 func (l *Ledger) handOverUntil(end time.Duration) {
 	l.mu.Lock()

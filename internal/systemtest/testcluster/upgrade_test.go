@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -71,8 +72,12 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 	if level := r.formatLevel(b[0]); level != before {
 		t.Errorf("the format level is %d, want %d until %s is upgraded", level, before, b[2].Name)
 	}
+	r.cluster.Ledger.LeadersHandOver() // Each broker's switch to encryption makes its groups change their leaders.
 	r.upgrade(b[2], today)
 	r.until("the brokers write this release's formats", func() bool { return r.formatLevel(b[0]) == topology.FormatLevel })
+	for _, one := range b {
+		r.until(one.Name+" encrypts", func() bool { return strings.Contains(one.Tail(1<<20), "between brokers is encrypted") })
+	}
 	use()
 	r.awaitShovels(b[1], "mixed", "old")
 	r.publishOnce(b[1])
@@ -86,6 +91,7 @@ func TestAClusterIsUpgradedBrokerByBroker(t *testing.T) {
 		r.moveQueue(b[i], name)
 	}
 	r.expectOldMoveWhole(b[0], movedMessages)
+	r.cluster.Ledger.LeadersStay()
 	r.play(Killed, r.leader(), time.Second)
 	if before < topology.FormatLevel {
 		r.play(Fault{"downgraded", Stopped.Strike, refusedBy(old)}, b[0], 0)
@@ -192,8 +198,8 @@ func (r *run) restartWith(b *Broker, binary string, end Fault) {
 // lead makes a broker the leader of the topology and of both queue groups.
 func (r *run) lead(b *Broker) {
 	r.t.Helper()
-	r.cluster.Ledger.leadersHandOver()
-	defer r.cluster.Ledger.leadersStay()
+	r.cluster.Ledger.LeadersHandOver()
+	defer r.cluster.Ledger.LeadersStay()
 	for group := range uint32(3) {
 		r.until(fmt.Sprintf("%s leads group %d", b.Name, group), func() bool { return b.Transfer(r.ctx, group, b) == nil })
 	}

@@ -38,6 +38,7 @@ func TestAClusterGetsEncryptedBrokerByBroker(t *testing.T) {
 		_, err := load.Play(t.Context(), end, b, 0)
 		testsupport.Must(t, err)
 	}
+	c.Ledger.LeadersHandOver() // Each broker's switch to encryption makes its groups change their leaders.
 	for _, b := range c.Brokers {
 		restart(b, testcluster.Stopped)
 	}
@@ -49,6 +50,7 @@ func TestAClusterGetsEncryptedBrokerByBroker(t *testing.T) {
 	for _, b := range c.Brokers {
 		restart(b, testcluster.Killed)
 	}
+	c.Ledger.LeadersStay()
 	expectEncrypted(t, before, c.Recordings())
 	replayed := 0
 	for _, r := range before {
