@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,29 +85,29 @@ func TestEveryFenceHasABug(t *testing.T) {
 func TestEveryBugIsCaught(t *testing.T) {
 	systemtest.Suite(t)
 	root, bugs := load(t)
-	r, err := newRunner(root, t.TempDir(), *limit, bugs)
-	testsupport.Must(t, err)
+	r := newRunner(root, t.TempDir(), *limit, bugs)
 	t.Logf("%d of %d bugs have a switch", len(r.switched), len(bugs))
-	var tried int
-	var missed []string
+	var tried, caught atomic.Int32
+	t.Cleanup(func() { t.Logf("%d of %d bugs are caught", caught.Load(), tried.Load()) })
 	for _, b := range bugs {
 		if words := strings.Fields(*against); len(words) > 0 {
 			b.catcher = parseCatcher(words, *failure)
 		}
-		caught := t.Run(b.name, func(t *testing.T) {
-			tried++
+		t.Run(b.name, func(t *testing.T) {
+			tried.Add(1)
+			testsupport.Must(t, r.prepare(t.Context(), b))
+			// Many tests fail only by a timeout, so the trials run side by side. They begin once all
+			// programs are compiled, because a compiler beside them would use up their deadlines.
+			t.Parallel()
 			shown, err := r.try(t.Context(), b)
 			if err != nil {
-				t.Fatalf("%s\ngo test %s\n%v", b.breaks, strings.Join(b.catcher.arguments(), " "), err)
+				t.Fatalf("%s\n%s\n%v", b.breaks, b.catcher, err)
 			}
+			caught.Add(1)
 			t.Log(shown)
 		})
-		if !caught {
-			missed = append(missed, b.name)
-		}
 	}
-	if tried == 0 {
+	if tried.Load() == 0 {
 		t.Fatal("no bug is selected")
 	}
-	t.Logf("%d of %d bugs are caught; not caught: %v", tried-len(missed), tried, missed)
 }

@@ -69,8 +69,7 @@ func TestABugThatNoLongerFitsIsFound(t *testing.T) {
 
 func TestOnlyTheRightFailureCatchesABug(t *testing.T) {
 	systemtest.Suite(t)
-	r, err := newRunner(sampleRoot(t), t.TempDir(), time.Minute, nil)
-	testsupport.Must(t, err)
+	r := newRunner(sampleRoot(t), t.TempDir(), time.Minute, nil)
 	for _, c := range []struct {
 		name, from, to string
 		want           error
@@ -104,8 +103,7 @@ func TestOnlyTheChosenBugIsSwitchedOn(t *testing.T) {
 	wrong, harmless := sampleWith(t, "", ""), sampleWith(t, "return 41", "return 6 * 7")
 	outside := sampleWith(t, "return 41", "return 41\n}\n\nfunc unused() int {\n\treturn 0")
 	wrong.name, harmless.name, outside.name = "wrong", "harmless", "outside"
-	r, err := newRunner(sampleRoot(t), t.TempDir(), time.Minute, []bug{wrong, harmless, outside})
-	testsupport.Must(t, err)
+	r := newRunner(sampleRoot(t), t.TempDir(), time.Minute, []bug{wrong, harmless, outside})
 	if want := map[string]bool{"wrong": true, "harmless": true}; !reflect.DeepEqual(r.switched, want) {
 		t.Errorf("the bugs %v have a switch, want %v", r.switched, want)
 	}
