@@ -23,11 +23,13 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/recovery"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/node/watchdog"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/transport"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -40,9 +42,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backlogs"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -58,6 +62,10 @@ var ErrRemoved = placement.ErrRemoved
 // ErrLost is the fatal error of a broker whose cluster was recovered without it, from the data of
 // another broker. See Survivor.
 var ErrLost = placement.ErrLost
+
+// ErrAbandoned is the fatal error of a broker without which one of its groups was recovered. It wraps ErrLost. The
+// cluster takes the broker back with an empty data directory.
+var ErrAbandoned = placement.ErrAbandoned
 
 // ErrLostEntries is the fatal error of a broker whose log lacks entries that it has acknowledged, for
 // example because its data directory is an old copy. The broker must be replaced.
@@ -79,11 +87,13 @@ type Broker struct {
 	life      *lifecycle.State
 	session   entry.SessionID // identifies this process to the groups' leaders
 	pause     *pause.Detector
+	clock     *clustertime.Clock
 	counters  *counting.Counters
 	registry  *metrics.Registry // nil until Broker.start
 	earlyTick wakeup            // wakes the gatewayTicker
 	tap       traces.Tap
 	backlogs  backlogs.Guard
+	suspects  damage.Suspects
 
 	majorityInDoubt wakeup // wakes the partitionWatch
 
@@ -101,6 +111,7 @@ type Broker struct {
 	log           *log.Log
 	watchdog      *watchdog.Watchdog
 	alarms        *alarms.Monitor
+	streamFiles   *streamfiles.OpenFiles
 	operations    *operations.Source
 	http          *httpserver.Server
 	access        *localaccess.Access
@@ -110,6 +121,7 @@ type Broker struct {
 	site          *standby.Site
 	cluster       *cluster.Cluster
 	bodies        *bodies.Source
+	mender        *damage.Mender
 	metadata      *metadata.Store
 	backends      *login.Backends
 	logins        *login.Checker
@@ -123,6 +135,7 @@ type Broker struct {
 	relocator     *relocation.Worker
 	moves         gateway.Moves
 	member        *membership.Member
+	recovery      *recovery.Service
 	links         *links.Engine
 	messaging     *messaging.Service
 	server        *transport.Server
@@ -142,10 +155,11 @@ type tuning struct {
 
 // newBroker returns a broker whose components are not created yet.
 func newBroker(ctx context.Context, c Config, t tuning) *Broker {
+	clock := clustertime.New(clustertime.Config{Self: c.Name, Wall: c.Clock, Logger: c.Logger})
 	b := &Broker{
 		config: c, tuning: t, logger: c.Logger, life: lifecycle.New(ctx), session: entry.SessionID(base.RandomID()),
 		raft: c.sharedRaft(), counters: new(counting.Counters), earlyTick: newWakeup(),
-		tap: traces.Tap{Broker: c.Name, Now: c.Clock}, majorityInDoubt: newWakeup(),
+		tap: traces.Tap{Broker: c.Name, Now: clock.Date}, clock: clock, majorityInDoubt: newWakeup(),
 	}
 	// The log and the topology don't exist yet, so these two functions look them up at each call.
 	incarnation := func() uint64 { return b.log.Incarnation() }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base/setting"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -25,8 +26,8 @@ type Outlook struct {
 	Config Config
 	// HasData is true if a broker has used the data directory. InUse is true if one is using it now.
 	HasData, InUse bool
-	// DataBytes is the size of the log. FreeDisk is the free space on the log's file system, or -1 if
-	// unknown.
+	// DataBytes is the size of the log. FreeDisk is the free space of the fullest file system in the data
+	// directory, or -1 if unknown.
 	DataBytes, FreeDisk int64
 	// Copies is how many brokers have a replica of each queue. Groups is the number of queue groups.
 	Copies, Groups int
@@ -77,8 +78,10 @@ func (o *Outlook) checkData() error {
 	if err != nil {
 		return setting.Errorf("data", "data directory: %w", err)
 	}
-	if free, err := c.files().FreeSpace(there); err == nil {
-		o.FreeDisk = free
+	for _, folder := range append(c.dataDirectory().Folders(), there) {
+		if free, err := c.files().FreeSpace(folder); err == nil && (o.FreeDisk < 0 || free < o.FreeDisk) {
+			o.FreeDisk = free
+		}
 	}
 	logger := slog.New(slog.DiscardHandler) // The warnings would only repeat what Outlook reports.
 	if c.Cluster, err = c.peers(logger); err != nil {
@@ -91,6 +94,9 @@ func (o *Outlook) checkData() error {
 	}
 	if found.Incarnation == 0 && !datadir.IsNew(c.dataDirectory()) {
 		return setting.Errorf("data", "data directory: %w", log.Missing(c.logDirectory()))
+	}
+	if err := damage.CheckVolumes(c.files(), c.Data); err != nil {
+		return err
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
 	if c.mustJoin() {

@@ -146,7 +146,7 @@ type Config struct {
 	// MemoryShare keeps that limit at a share of the memory, when the control group's limit changes. Default: 0.4
 	// without a MemoryLimit, and otherwise 0 for a fixed limit.
 	MemoryShare float64
-	// DiskFreeLimit is the free space in bytes below which publishers are
+	// DiskFreeLimit is the free space in bytes, of each file system in Data, below which publishers are
 	// blocked. Default 512 MiB.
 	DiskFreeLimit int64
 	// Heartbeat is the interval that the broker proposes in connection.tune, or NoHeartbeat. Default 60 s.
@@ -235,6 +235,8 @@ type Config struct {
 	Seed Seed
 	// RemoteGuest lets the user guest log in from any address. Default: from loopback only.
 	RemoteGuest bool
+	// NearbyGuest lets guest log in from the private networks that this machine is attached to. It is meant for containers.
+	NearbyGuest bool
 	// LoadDefinitions is a definitions file in RabbitMQ's export format, or a directory of such files.
 	// It is applied before clients are served, unless it has the same content as the last file that
 	// the cluster applied. Default: none.
@@ -247,9 +249,8 @@ type Config struct {
 	// OnCutOff is called when Start has to wait for other brokers or an operator, which may take a long
 	// time. After that call, the broker's methods Condition and CheckProgress may be used. Default: none.
 	OnCutOff func(*Broker)
-	// Clock is the wall clock. After a restart, the broker uses it to measure the downtime, during which
-	// no broker ran. The downtime counts towards the expiry of messages and producers. A running broker
-	// measures elapsed time, not wall-clock time. Backups are dated and restored by Clock. Default: time.Now.
+	// Clock is the wall clock. Together with the other brokers' clocks, it gives the date, and measures the time in which
+	// no broker ran. A running broker measures elapsed time, so a step of this clock ends nothing. Default: time.Now.
 	Clock func() time.Time
 	// Logger receives the broker's log records. Default: none.
 	Logger *slog.Logger

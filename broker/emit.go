@@ -35,7 +35,7 @@ func droppedCounter(registry *metrics.Registry, kind string) func(n uint64) {
 
 func (b *Broker) newTraces() *tracing.Service {
 	return tracing.New(tracing.Config{
-		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Tap: &b.tap, Publishing: b.emitters.config("traces", 0),
+		Runtime: b.runtime(), Broker: b.config.Name, Metadata: b.metadata, Bodies: b.bodies, Clock: b.clock, Tap: &b.tap, Publishing: b.emitters.config("traces", 0),
 		DiskRoom: func() int64 { return b.alarms.DiskRoom() }, FreeLog: b.checkpointNow, Collector: b.config.newCollector(b.registry),
 	})
 }

@@ -165,8 +165,8 @@ func (b *Broker) watchLog() {
 	}
 }
 
-// readFailed handles an error from reading the log. In a cluster a damaged log is fatal: other
-// brokers have the missing data, and this broker must neither serve nor lead without that data.
+// readFailed handles damage to the log in a cluster whose format level doesn't let brokers mend it. That
+// is fatal: other brokers have the missing data, and this broker must neither serve nor lead without it.
 // The exception is a broker that has the only replica of a group, because the broker is standalone or
 // the other brokers are still joining. Such a broker keeps running and serves the messages that it
 // can read.

@@ -52,7 +52,8 @@ func (w *groupWaiter) awaitTopology(ctx context.Context) error {
 	if w.replacements.AwaitsReplace() {
 		w.listeners.Refuse()
 		w.life.SetNotReady("this broker has lost its data, and waits for mirrormq replace " + w.name +
-			"; if most brokers have lost theirs, continue from a survivor with mirrormq recover")
+			"; if a group has lost its majority, run mirrormq recover instead" +
+			"; if most brokers have lost theirs, continue from a survivor with mirrormq recover --data DIR")
 		if err := w.gate.awaitOthers(func() error { return w.awaitReplace(ctx) }); err != nil {
 			return err
 		}

@@ -20,7 +20,7 @@ import (
 func (b *Broker) startLinks() *links.Engine {
 	config := link.Config{
 		Name: b.config.Name, Metadata: b.metadata, Watcher: b.metadata, Connect: b.operations.Connect, Network: b.config.network(),
-		Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger, TLSDefaults: b.config.LinkTLS, OnState: b.eventExchange.OnLink,
+		Clock: b.clock, Owner: b.logins.Owner, MoveBatch: b.http.MoveBatch, Logger: b.logger, TLSDefaults: b.config.LinkTLS, OnState: b.eventExchange.OnLink,
 	}
 	b.migrations = migration.New(migration.Config{
 		Links: config, CatchUp: b.metadata.CatchUp, Call: b.http.Call,

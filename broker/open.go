@@ -54,12 +54,14 @@ type stores struct {
 	entries     replicate.Log
 	checkpoints raftgroup.CheckpointLog
 	promises    *datadir.Promises // the last log position of each replica that this broker has dropped
+	damaged     uint64            // replicate.Config.Damaged
 }
 
 // openRaft creates a durable group's raft node and checkpointer.
 func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from raftgroup.CheckpointInfo) (*replicate.Node, *raftgroup.Checkpointer, error) {
 	c := b.raft
 	c.Group, c.Log, c.Promised = g, in.entries, in.promises.Of(g)
+	c.Damaged, c.KeepPromise = in.damaged, func(end entry.Position) error { return in.promises.Keep(g, end) }
 	c.ID, c.Voters, c.Copies = b.layout.ID(), b.layout.InitialVoters(g), len(b.layout.BrokersOf(g))
 	c.Members, c.History, c.Applied = from.Members, from.History, from.At
 	c.Notify, c.Logger = l.Notify, b.logger
@@ -114,9 +116,10 @@ func (b *Broker) clusterConfig(layout *placement.Layout, endpoint *membership.En
 	config := cluster.Config{
 		Runtime: b.runtime(), Layout: layout, Data: c.dataDirectory(), Log: b.log, Syncs: &b.syncs, Addresses: b.listeners.Advertised(c.Cluster[c.Name]),
 		BackboneSettings: endpoint.Config(), Connect: b.tuning.connect, Given: configured, StartsAlone: len(c.Cluster) == 0,
-		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Broker: events{b}, AnswerSite: b.site.Answer,
+		Gateways: &b.gateways, Groups: &b.groups, Servers: &b.servers, Pause: pauses, Clock: b.clock, Broker: events{b}, AnswerSite: b.site.Answer,
 		IsDiskNearlyFull: func() bool { return b.alarms.IsDiskNearlyFull() },
 	}
+	config.ReportReplicas = func() []byte { return b.recovery.Report() }
 	if c.Machine.Bus == nil { // Simulated brokers share one process, and their time is virtual.
 		config.CPUTime = cputime.Used
 	}
@@ -145,7 +148,7 @@ func (b *Broker) openGateways(m *memberlist.Members) {
 		b.gateways.Put(id, gateway.NewClient(gateway.Config{
 			Group: id, Session: b.session, Voters: voters, Self: b.config.Name, Local: &b.servers, Remote: b.cluster.Lanes,
 			Timeout: b.config.PublishTimeout, Pause: b.pause, OnOwnership: b.recheckStale, RequestTick: b.earlyTick.signal,
-			OnAccepted: b.cluster.NoteSession, Moves: &b.moves, AfterFunc: b.tuning.afterFunc,
+			OnAccepted: b.cluster.NoteSession, Moves: &b.moves, Clock: b.clock, AfterFunc: b.tuning.afterFunc,
 		}))
 	}
 	for id := range m.Groups {
@@ -165,6 +168,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, obse
 		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
 		OnUnrecorded: droppedCounter(b.registry, "history"), Room: b.room,
+		DiskRooms: func(ctx context.Context) map[string]int64 { return b.http.DiskRooms(ctx) },
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger, Replica: b.metadata}
 	b.emitters = &emitters{registry: b.registry, shared: emit.Config{
@@ -194,7 +198,6 @@ func (b *Broker) newThinner(id entry.GroupID, store thinning.Store) *thinning.Th
 		Store: store, PassBytes: b.config.Machine.Scale.ThinBytes, Context: b.life.Context(), Spawn: b.life.Spawn,
 		OnError: func(err error) {
 			b.logger.Error("can't free the space of consumed messages", "group", id, "err", err)
-			b.readFailed(err)
 		},
 	})
 }
@@ -215,7 +218,7 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 	if c.Node != nil {
 		c.Cluster, c.Gateway = groupCluster{b.cluster.Lanes, b.cluster.Elections}, b.gateways.Get(id)
 	}
-	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata.ForGroups(), b.deadLetters, b.config.Clock, b.counters
+	c.Metadata, c.DeadLetters, c.Clock, c.Counters = b.metadata.ForGroups(), b.deadLetters, b.clock, b.counters
 	c.AnnounceLead = func(term uint64) { b.gateways.Get(id).SetLeader(b.config.Name, term) }
 	c.MayHaveClients = b.cluster.Overview.MayHaveClients
 	c.Tap, c.Spawn, c.Room = &b.tap, b.life.Spawn, b.room
@@ -235,14 +238,15 @@ func (b *Broker) addGroup(c queuegroup.Config) *queuegroup.Group {
 func (b *Broker) newDeadLetters() *deadletter.Worker {
 	return deadletter.New(deadletter.Config{
 		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get, Room: b.room,
-		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.config.Clock, Logger: b.logger, Tap: &b.tap,
+		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.clock.Date, Logger: b.logger, Tap: &b.tap,
+		CopyToMissed: b.newMessages().KeepCopying,
 	})
 }
 
 // newRelocator returns the worker that finishes the relocations of an older release.
 func (b *Broker) newRelocator() *relocation.Worker {
 	return relocation.New(relocation.Config{
-		Self: b.config.Name, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get, Room: b.room,
+		Self: b.config.Name, Clock: b.clock, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get, Room: b.room,
 		Bodies: func(ctx context.Context) relocation.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 		Quorum: func(q *topology.Queue) replicate.Quorum {
 			quorums := b.metadata.AckQuorums()

@@ -151,8 +151,11 @@ func (p *provisioner) settleGuest(ctx context.Context) error {
 	if err := p.seeder().DropLockedGuest(ctx); err != nil {
 		return err
 	}
-	if p.config.RemoteGuest {
-		p.logins.AdmitRemoteGuest()
+	switch {
+	case p.config.RemoteGuest:
+		p.logins.WidenGuest(login.Anywhere)
+	case p.config.NearbyGuest:
+		p.logins.WidenGuest(login.Nearby)
 	}
 	return nil
 }

@@ -7,9 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 )
 
@@ -39,6 +42,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitRole(ctx); err != nil {
 		return err
 	}
+	askForGroupTimes(b.clock, &b.gateways)
 	waiter := b.newGroupWaiter()
 	if err := waiter.awaitTopology(ctx); err != nil {
 		return err
@@ -49,14 +53,10 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		cancel(nil)
 		watching.Wait()
 	}()
-	b.life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
-	if err := retryOnTimeout(func() error { return b.metadata.CatchUp(ctx) }); err != nil {
+	if err := agreeWithMajority(ctx, b.life, b.metadata, b.clock); err != nil {
 		return err
 	}
-	b.life.SetNotReady("the brokers have yet to agree on the format level")
-	if err := retryOnTimeout(func() error { return b.metadata.ReachLowestLevel(ctx) }); err != nil {
-		return err
-	}
+	b.recovery.Doubt.EndStart()
 	b.startMoves()
 	if b.config.mayGrow() {
 		if err := b.member.PrepareGrowth(ctx, b.config.Copies, b.config.Groups); err != nil {
@@ -100,6 +100,20 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// agreeWithMajority waits until this broker has the cluster's topology, time and format level.
+func agreeWithMajority(ctx context.Context, life *lifecycle.State, store *metadata.Store, clock *clustertime.Clock) error {
+	life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
+	if err := retryOnTimeout(func() error { return store.CatchUp(ctx) }); err != nil {
+		return err
+	}
+	life.SetNotReady("the brokers have yet to agree on the time")
+	if err := clock.Decide(ctx); err != nil {
+		return err
+	}
+	life.SetNotReady("the brokers have yet to agree on the format level")
+	return retryOnTimeout(func() error { return store.ReachLowestLevel(ctx) })
 }
 
 // retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority

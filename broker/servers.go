@@ -61,7 +61,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
-		ClusterAdmin: source.Admin, Messages: source.Backlog, Offsets: source.Offsets,
+		ClusterAdmin: source.Admin, Messages: source.Backlog, Offsets: source.Offsets, Clock: b.clock,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
@@ -94,21 +94,22 @@ func (b *Broker) stopHTTP(ctx context.Context) error {
 // components returns the parts that the HTTP API uses after the broker has applied its log.
 func (b *Broker) components() operations.Components {
 	return operations.Components{
+		Damage: b.mender,
 		Layout: b.layout, Gateways: &b.gateways, QueueGroups: &b.groups, Metadata: b.metadata, Logins: b.logins, Bodies: b.bodies,
 		Membership: b.cluster, Member: b.member, Counters: b.counters, Definitions: b.newDefinitions(), Links: b.links, Migrations: b.migrations,
 		Backups: backups.New(backups.Config{
 			Name: b.config.Name, Version: BuildVersion, AckQuorum: b.config.AckQuorum, MaxMessageSize: b.config.largestMessage(machine.Memory()),
 			Layout: b.layout, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies, AwaitRoom: b.room.Await, CallContext: b.life.CallContext,
-			Clock: b.config.Clock, DiskAlarm: b.clusterAlarms.diskAlarm,
+			Clock: b.clock, DiskAlarm: b.clusterAlarms.diskAlarm, SetAside: b.http.SetAside,
 		}),
-		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site, Events: b.eventExchange,
+		Messages: b.newMessages(), Traces: b.newTraces(), Budgets: b.ownBudgets, Site: b.site, Events: b.eventExchange, Recovery: b.recovery,
 	}
 }
 
 func (b *Broker) newMessages() *backlog.Store {
 	return backlog.New(backlog.Config{
 		Runtime: b.runtime(), AckQuorum: b.config.AckQuorum, Layout: b.layout, Groups: &b.groups, Gateways: &b.gateways, Metadata: b.metadata, Bodies: b.bodies,
-		Tap: &b.tap, Room: b.room,
+		Tap: &b.tap, Room: b.room, Clock: b.clock,
 	})
 }
 
@@ -125,7 +126,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 		Shared: b.serverSettings(),
 		AMQP:   b.amqpConfig(),
 		AMQP10: amqp10server.Server{Home: b.operations.Home, IdleTimeout: max(b.config.Heartbeat, 0)},
-		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, SubscriberLimit: b.config.SubscriberLimit},
+		MQTT:   mqttserver.Config{Store: b.metadata, Pause: b.pause, Clock: b.clock, SubscriberLimit: b.config.SubscriberLimit},
 		Stream: streamserver.Server{
 			Advertised: b.cluster.Statuses.Advertised, Replicas: b.layout.BrokersOf, IsDrained: b.layout.IsDraining,
 			Leader: func(g entry.GroupID) string { return b.gateways.Get(g).Leader() },
@@ -143,7 +144,7 @@ func (b *Broker) startServers(set *listeners.Set, limits sockets.Shares) {
 // startSteward starts the job that looks after the MQTT sessions without a connection.
 func (b *Broker) startSteward(server *mqttserver.Server) {
 	config := mqttsteward.Config{
-		Broker: b.config.Name, Store: b.metadata, Outage: b.life.Outage, Logger: b.logger,
+		Broker: b.config.Name, Store: b.metadata, Outage: b.life.Outage, Clock: b.clock, Logger: b.logger,
 		Sessions: server.Sessions, PublishWill: server.PublishWill, QueuesOfWill: server.QueuesOfWill, Room: b.room,
 	}
 	b.life.Spawn(func() { mqttsteward.Run(b.life.Context(), config) })
@@ -178,7 +179,7 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		MaxMessageSize: largest, MaxHeld: max(b.config.MemoryLimit/4, 2*largest),
 		MaxConnections: limits.Connections, ConnectionPlaces: limits.Places,
 		DefaultQueueType: b.config.DefaultQueueType, ReplayRate: b.config.ReplayRate, EventVhost: b.config.EventVhost,
-		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.config.largestProperties()),
+		ConsumerTimeout: b.config.ConsumerTimeout, Pause: b.pause, Stamps: b.config.newStamper(b.config.largestProperties(), b.clock.Date),
 		Cluster: messagingCluster{b.cluster.Peers, b.cluster.Statuses, b.cluster.Elections}, SyncsAlways: b.config.Fsync == "always",
 		Group: func(id entry.GroupID) messaging.Group {
 			if w := b.gateways.Get(id); w != nil {
@@ -193,10 +194,11 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 			return b.bodies.StreamReader(g, q, offset, since)
 		},
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
-		IsLate: b.metadata.IsLate, Clients: b.eventExchange, Clock: b.config.Clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
+		IsLate: b.metadata.IsLate, Clients: b.eventExchange, Clock: b.clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
 		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax),
 		PausesMinority: b.config.pausesMinority(b.layout),
-		Replay:         histories.Replay, AwaitAlarm: histories.AwaitAlarm, Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
+		Replay:         histories.Replay, CopyToMissed: histories.CopyToMissed, AwaitAlarm: histories.AwaitAlarm,
+		Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }
 

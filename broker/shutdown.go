@@ -67,6 +67,9 @@ func (b *Broker) stop(ctx context.Context) error {
 		errs = append(errs, b.log.Condemn(failure.Error()))
 	}
 	if b.log != nil {
+		if b.running && b.life.Failure() == nil {
+			_ = b.log.Seal() // An error stops the log, so Close returns it.
+		}
 		err := b.log.Close()
 		if b.life.Failure() == nil {
 			errs = append(errs, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/recovery"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -195,13 +196,15 @@ func (p *simProcess) open() error {
 }
 
 func (p *simProcess) openGroups() error {
-	s, b, log := p.s, p.broker, stores{simGroupLog{p.of.disk}, simCheckpoints{p}, p.of.promises}
+	s, b, log := p.s, p.broker, stores{entries: simGroupLog{p.of.disk}, checkpoints: simCheckpoints{p}, promises: p.of.promises}
 	state, from, err := restoreSim(p, entry.Topology, topology.New, topology.Restore)
 	if err != nil {
 		return err
 	}
 	b.makeTopology(p.loopConfig(entry.Topology), state, simObserver{events{b}, p})
+	b.metadata.Relocator.DiskRooms = nil // These brokers have no HTTP API, and their disks never fill.
 	b.member = b.newMember(b.metadata, simReplicas{p, log}, p.keepMembers)
+	b.recovery = recovery.New(recovery.Config{Runtime: b.runtime(), Cluster: b.cluster, Metadata: b.metadata})
 	p.drive(b.metadata.Loop())
 	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, log, from)
 	if err != nil {
@@ -240,9 +243,7 @@ func (p *simProcess) openGroup(id entry.GroupID, log stores) error {
 		return err
 	}
 	p.bodies[id] = &simBodies{process: p, group: id, ring: node.Ring()}
-	b.config.Clock = p.wallClock(id)
 	g := b.addGroup(queuegroup.Config{ID: id, Loop: l, State: machine, Node: node, Checkpoints: keep, Streams: streams, Bodies: p.bodies[id]})
-	b.config.Clock = time.Now // The in-memory group uses the plain clock, because no other broker shares that group.
 	p.groups[id] = g
 	l.SetMachine(&simMachine{Group: g, p: p, model: p.s.model.groups[id]})
 	return nil

@@ -66,7 +66,9 @@ func (b *simBroker) streamFiles(id entry.GroupID) (paths []string) {
 	for _, stream := range streams {
 		entries, _ := b.files.ReadDir(filepath.Join(group, stream.Name()))
 		for _, e := range entries {
-			paths = append(paths, filepath.Join(group, stream.Name(), e.Name()))
+			if filepath.Ext(e.Name()) != ".sums" { // Replicas have different sums.
+				paths = append(paths, filepath.Join(group, stream.Name(), e.Name()))
+			}
 		}
 	}
 	return paths

@@ -70,7 +70,7 @@ var (
 //	sim_key_test.go       queues that are ordered by key; sim_order_test.go has their runs
 //	sim_retry_test.go     returned messages that pause
 //	sim_timeout_test.go   consumers that hold messages for too long
-//	sim_clock_test.go     wall clocks that are wrong
+//	sim_clock_test.go     the groups' time
 //	sim_quorum_test.go    the guarantees of confirms
 //	sim_model_test.go     the reference model
 //	sim_move_test.go      the model of a queue's move

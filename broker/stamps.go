@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/mirrormq/mirrormq/broker/internal/messaging/stamps"
+import (
+	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/messaging/stamps"
+)
 
 func (c Config) validateStamps(refuse func(flag, format string, args ...any)) {
 	for _, stamp := range []struct{ flag, mode string }{{"stamp-time", c.StampTime}, {"stamp-broker", c.StampBroker}} {
@@ -11,11 +15,11 @@ func (c Config) validateStamps(refuse func(flag, format string, args ...any)) {
 }
 
 // newStamper returns nil if publishes get no stamps.
-func (c Config) newStamper(maxProperties int) *stamps.Stamper {
+func (c Config) newStamper(maxProperties int, date func() time.Time) *stamps.Stamper {
 	if c.StampTime == "" && c.StampBroker == "" {
 		return nil
 	}
 	return &stamps.Stamper{
-		Time: stamps.Mode(c.StampTime), Broker: stamps.Mode(c.StampBroker), Name: c.Name, Now: c.Clock, MaxProperties: maxProperties,
+		Time: stamps.Mode(c.StampTime), Broker: stamps.Mode(c.StampBroker), Name: c.Name, Now: date, MaxProperties: maxProperties,
 	}
 }

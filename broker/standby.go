@@ -52,7 +52,7 @@ func (b *Broker) takeRole() error {
 	case err != nil:
 		return setting.Errorf("data", "data directory: %w", err)
 	case r.Promoted != nil:
-		store, err := c.openLog(b.registry, &b.syncs)
+		store, err := c.openLog(b.registry, &b.syncs, &b.suspects)
 		if err != nil {
 			return err
 		}
@@ -95,9 +95,12 @@ func (b *Broker) openSite() error {
 		err = r.Write(data)
 	}
 	b.site = standby.New(standby.Config{
-		Life: b.life, Layout: b.layout, Data: data, Log: b.log, Clock: b.config.Clock, Logger: b.logger, StreamBytes: b.usage.streamBytes,
+		Life: b.life, Layout: b.layout, Data: data, Log: b.log, Clock: b.clock, Logger: b.logger, StreamBytes: b.usage.streamBytes,
 		Disk: func() (free, limit int64) {
 			now := b.alarms.Resources()
+			if now.LacksInodes {
+				return 0, now.DiskFreeLimit
+			}
 			return now.DiskFree, now.DiskFreeLimit
 		},
 	}, r)

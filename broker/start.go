@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/streamfiles"
 )
 
 // Start opens the data directory, applies its log, and starts the listeners. It returns when
@@ -75,7 +76,7 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if c.Discover != "" || c.Founders == foundersAll {
 		b.listeners.Refuse()
 	}
-	if b.log, err = c.openLog(registry, &b.syncs); err != nil {
+	if b.log, err = c.openLog(registry, &b.syncs, &b.suspects); err != nil {
 		return err
 	}
 	b.watchdog = watchdog.New(b.log, c.files(), c.logDirectory(), b.life.Spawn)
@@ -83,8 +84,10 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		Files: c.files(), Data: c.Data, MemoryLimit: c.MemoryLimit, DiskFreeLimit: c.DiskFreeLimit, Log: b.log,
 		MemoryShare: c.MemoryShare, Memory: machine.Memory,
 		FreeSpace: b.checkpointNow, MemoryUses: b.usage.memoryUses, DiskUses: b.usage.diskUses, Logger: b.logger,
-		Backlogs: &b.backlogs,
+		Backlogs: &b.backlogs, OnDisplaced: b.life.Fail,
 	})
+	b.alarms.FindVolumes()
+	b.streamFiles = streamfiles.NewOpenFiles(limits.Streams)
 	b.operations = b.newManagement(b.listeners, limits, b.log, b.alarms, started)
 	b.http = b.startHTTP(b.listeners, limits, b.operations, registry)
 
@@ -126,6 +129,7 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 	if b.cluster, err = cluster.New(b.clusterConfig(b.layout, b.endpoint, b.pause, configured)); err != nil {
 		return err
 	}
+	resumeClock(b.cluster)
 	b.bodies = b.cluster.Bodies()
 	if err := b.openGroups(b.layout, b.log); err != nil {
 		return err
@@ -143,6 +147,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	}
 	b.life.Spawn(b.cluster.Run)
 	b.life.Run(b.cluster.Health.Run)
+	b.life.Run(b.clock.Run)
 	// The streams' files were cut back to their checkpoints, and the replay of the log writes the rest again. On a
 	// full disk, a new reserve would take that room.
 	b.alarms.DelayReserve(b.hasStreamFiles())
@@ -157,6 +162,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Run(b.trustShadows)
 	b.life.Run(func(ctx context.Context) { endPlainText(ctx, b.metadata, b.endpoint.Config().Transition) })
 	b.life.Run(b.room.Run)
+	b.life.Run(b.mender.Run)
 	b.life.Run(b.deadLetters.Run)
 	b.links = b.startLinks()
 	b.operations.Open(b.components())
@@ -167,6 +173,9 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 		return errors.Join(err, b.life.Failure())
 	}
 	if err := b.flushStreams(); err != nil {
+		return err
+	}
+	if err := b.alarms.CheckNow(ctx); err != nil { // The first client must find the alarms up to date.
 		return err
 	}
 	b.alarms.DelayReserve(false)

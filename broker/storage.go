@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -11,6 +12,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/health"
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/recovery"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -25,7 +28,7 @@ import (
 )
 
 // openLog opens the broker's log. It creates the data directory if it is absent.
-func (c Config) openLog(registry *metrics.Registry, syncs *health.Syncs) (*log.Log, error) {
+func (c Config) openLog(registry *metrics.Registry, syncs *health.Syncs, suspects *damage.Suspects) (*log.Log, error) {
 	if err := c.files().MkdirAll(c.Data, 0o700); err != nil {
 		return nil, setting.Errorf("data", "data directory: %w", err)
 	}
@@ -39,6 +42,7 @@ func (c Config) openLog(registry *metrics.Registry, syncs *health.Syncs) (*log.L
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger,
 		Observe: observe, ObserveWrite: syncs.ObserveWrite,
+		OnDamage: suspects.Add, Alone: datadir.IsStandalone(c.dataDirectory()),
 		MustExist: !datadir.IsNew(c.dataDirectory()), // The layout is written after the log.
 		Files:     c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
 	})
@@ -81,28 +85,51 @@ func (b *Broker) openGroups(layout *placement.Layout, store *log.Log) error {
 	if err != nil {
 		return err
 	}
-	replicas := diskReplicas{b, store, stores{raftgroup.Storage{Log: store}, store, promises}}
+	b.mender = newMender(b, store)
+	hasHoles := len(store.Holes()) > 0
+	if err := checkDisks(b, store); err != nil {
+		return err
+	}
+	entries := damage.RaftLog{EarlyLog: raftgroup.Storage{Log: store}, Mender: b.mender}
+	replicas := diskReplicas{b, store, stores{entries: entries, checkpoints: store, promises: promises}}
 	if b.tuning.wrapLog != nil {
-		replicas.entries = b.tuning.wrapLog(raftgroup.Storage{Log: store})
+		replicas.entries = b.tuning.wrapLog(entries)
 	}
 	b.openGateways(layout.Members())
 	if err := replicas.openTopology(); err != nil {
 		return err
 	}
 	b.member = b.newMember(b.metadata, replicas, datadir.NewMembersKeeper(b.config.dataDirectory(), layout).Keep)
+	b.recovery = recovery.New(recovery.Config{
+		Runtime: b.runtime(), Cluster: b.cluster, Metadata: b.metadata, Data: b.config.dataDirectory(), Log: store, Promises: promises,
+		Lag: func(g entry.GroupID) time.Duration { return b.clock.Group(g).Lag() },
+	})
+	b.member.Recoveries = b.recovery.Takeovers
 	if m := b.metadata.Members(); m != nil { // After a crash, the data directory's list of members may be stale.
 		events{b}.OnMembers(m)
 	}
 	logged := store.Groups()
 	for id := range layout.QueueGroups() {
+		// This broker has begun such a group anew, before it learned that it had lost its data.
+		if b.cluster.Replacements.AwaitsReplace() && layout.FoundsAlone(id) && slices.Contains(logged, id) {
+			if err := store.Forget(id); err != nil {
+				return err
+			}
+		}
 		if layout.WantsReplica(id) || slices.Contains(logged, id) { // A leftover replica is opened now and dropped later.
 			if err := replicas.Open(id); err != nil {
 				return err
 			}
 		}
 	}
+	if err := damage.EndConsent(b.config.files(), b.config.Data); err != nil {
+		return err
+	}
 	volatile := layout.VolatileGroup(b.config.Name)
 	b.openMemoryGroup(volatile, b.loopConfig(volatile, "volatile"))
+	if hasHoles {
+		return store.ForgetHoles()
+	}
 	return nil
 }
 
@@ -112,13 +139,13 @@ func (b *Broker) hasStreamFiles() bool {
 	return err == nil
 }
 
-// flushStreams waits until the streams' files have all applied entries.
+// flushStreams waits until the streams' files have all applied entries, as far as the disk has room.
 func (b *Broker) flushStreams() error {
 	for _, g := range b.groups.All() {
 		if g.Streams() == nil {
 			continue
 		}
-		if err := g.Streams().Flush(); err != nil {
+		if err := g.Streams().Flush(); err != nil && !errors.Is(err, streamfiles.ErrNoRoom) {
 			return err
 		}
 	}
@@ -139,7 +166,7 @@ func (d diskReplicas) openTopology() error {
 	}
 	b := d.broker
 	b.makeTopology(b.loopConfig(entry.Topology, "topology"), state, events{b})
-	node, checkpoints, err := b.openRaft(b.metadata.Loop(), entry.Topology, d.stores, from)
+	node, checkpoints, err := d.openReplica(b.metadata.Loop(), entry.Topology, from)
 	if err != nil {
 		return err
 	}
@@ -153,40 +180,62 @@ func (d diskReplicas) Open(id entry.GroupID) error {
 		return err
 	}
 	b := d.broker
-	streams, err := streamfiles.Open(streamfiles.Config{
+	config := streamfiles.Config{
 		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
-		Probe: b.bodies.ProbeReplicas, OnDamage: func() { b.counters.StreamDamage.Add(1) },
-	}, state.Streams(), state.Applied())
+		Probe: b.bodies.ProbeReplicas, OnDamage: func() { b.counters.StreamDamage.Add(1) }, OpenFiles: b.streamFiles,
+		Replay: damage.ReplayStreams(d.log, id), MayMark: func() bool { return b.metadata.FormatLevel() >= topology.MendLevel },
+	}
+	lists := state.Streams()
+	if d.startsAlone(id) {
+		if err := damage.CheckStreams(d.log, config, lists); err != nil {
+			return err
+		}
+	}
+	streams, err := streamfiles.Open(config, lists, state.Applied())
 	if err != nil {
 		return err
 	}
-	l := b.newGroupLoop(id, b.loopConfig(id, fmt.Sprintf("queues-%d", id)))
-	node, checkpoints, err := b.openRaft(l, id, d.stores, from)
+	removed, err := d.salvage(id, state, streams, &from)
+	if err != nil {
+		streams.Close()
+		return err
+	}
+	loop := b.loopConfig(id, fmt.Sprintf("queues-%d", id))
+	loop.InDoubt = func() bool { return b.recovery.Doubt.Covers(id) }
+	l := b.newGroupLoop(id, loop)
+	node, checkpoints, err := d.openReplica(l, id, from)
 	if err != nil {
 		return err
 	}
-	b.addGroup(queuegroup.Config{
+	g := b.addGroup(queuegroup.Config{
 		ID: id, Loop: l, State: state, Node: node, Checkpoints: checkpoints, Streams: streams,
 		Bodies:  replica.LogBodies{Log: d.log, Group: id, Ring: node.Ring()},
 		Thinner: b.newThinner(id, thinning.InLog{Log: d.log, Group: id, IsShortOfSpace: b.isShortOfSpace}),
 	})
+	g.CountSalvaged(removed)
 	return nil
 }
 
 func (diskReplicas) Run(l *raftgroup.Loop) { go l.Run() }
 
 func (d diskReplicas) Forget(id entry.GroupID, reached entry.Position) error {
+	if _, last, _ := d.log.Bounds(id); reached.Compare(last) < 0 { // The replica hides a damaged end.
+		reached = last
+	}
 	if err := d.promises.Keep(id, reached); err != nil {
 		return err
 	}
 	if err := d.log.Forget(id); err != nil {
 		return err
 	}
-	return files.RemoveAll(d.broker.config.files(), streamfiles.Directory(d.broker.config.Data, id))
+	return streamfiles.RemoveGroup(streamfiles.Config{Files: d.broker.config.files(), Data: d.broker.config.Data, Group: id})
 }
 
 // VerifyStreams checks a stopped broker's stream files against the checkpoints that log.Verify has found.
 func VerifyStreams(data string, states []log.State) (streamfiles.Report, error) {
+	if err := damage.CheckVolumes(files.OS, data); err != nil {
+		return streamfiles.Report{}, err
+	}
 	return queuegroup.VerifyStreams(data, states)
 }
 

@@ -29,8 +29,8 @@ func recoverWithoutOldSegments(t *testing.T, change func(directory string)) bt.C
 	data := c.Configs["b1"].Data
 	directory := streamfiles.Directory(data, bt.FirstGroup)
 	oldest, _ := filepath.Glob(filepath.Join(directory, "*", "*0[01].*"))
-	if len(oldest) != 4 {
-		t.Fatalf("found the files %q, want two segments and their indexes", oldest)
+	if len(oldest) != 6 {
+		t.Fatalf("found the files %q, want two segments with their indexes and sums", oldest)
 	}
 	for _, path := range oldest {
 		bt.Must(t, os.Remove(path))

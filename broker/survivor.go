@@ -3,8 +3,8 @@ package broker
 import "github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 
 // Survivor is a stopped broker whose cluster has permanently lost its majority. Survivor.Lacks
-// compares the broker with another survivor. Survivor.Begin turns the broker into a new cluster
-// with one member, and Survivor.Close leaves the broker unchanged.
+// compares the broker with another survivor. Survivor.Adopt takes that one's replicas where it is ahead.
+// Survivor.Begin turns the broker into a new cluster with one member, and Survivor.Close leaves the broker unchanged.
 type Survivor = survivor.Survivor
 
 // SurvivingGroup describes a survivor's replica of a group.
@@ -15,5 +15,5 @@ type SurvivingGroup = survivor.Group
 func OpenSurvivor(data, name string) (*Survivor, error) { return survivor.Open(data, name) }
 
 // ReadSurvivor is like OpenSurvivor, but changes no file, and so works on a disk that is mounted read-only. The result
-// serves for Salvage and Survivor.Lacks, and refuses Survivor.Begin.
+// serves for Salvage, Survivor.Lacks and as the argument of Survivor.Adopt, and refuses Survivor.Begin.
 func ReadSurvivor(data, name string) (*Survivor, error) { return survivor.Read(data, name) }

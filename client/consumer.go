@@ -73,6 +73,9 @@ type ConsumerConfig struct {
 	// Identities asks the broker for Delivery.Identity. A standalone broker then delivers a message only after
 	// its fsync.
 	Identities bool
+	// MayQuit says that the consumer often ends while messages are left. RabbitMQ, and MirrorMQ before 0.8.0, count each
+	// prefetched message that returns as an attempt. So with them the consumer holds only one delivery at a time.
+	MayQuit bool
 	// Flush is for a loop over Deliveries that settles in batches. It is called on the loop's goroutine before the
 	// sequence ends and before each new subscription, and should settle the open batch. An error ends the sequence, and
 	// each later call must return it again.

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -27,6 +28,7 @@ type fakeBroker struct {
 	properties amqp.Table
 	ignored    amqp.MethodID // The broker never answers this method.
 	ends       atomic.Uint32 // The broker drops the next connection that sends this method.
+	prefetch   atomic.Uint32 // of the last basic.qos
 }
 
 // published is a publish as the broker received it.
@@ -196,6 +198,9 @@ func (c *fakeConn) method(frame amqp.Frame) error {
 		}
 		ch.tag++
 		ch.next = published{tag: ch.tag, exchange: string(m.Exchange), key: string(m.RoutingKey), mandatory: m.Mandatory}
+	case amqp.IDBasicQos:
+		c.broker.prefetch.Store(uint32(binary.BigEndian.Uint16(arguments[4:]))) // The count follows a size of four bytes.
+		c.tell(frame.Channel, &amqp.BasicQosOk{})
 	case c.broker.ignored:
 	default:
 		answer, known := answers[id]

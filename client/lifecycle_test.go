@@ -5,10 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -195,5 +197,25 @@ func TestPurgeDropsReadyMessages(t *testing.T) {
 	var refused *client.BrokerError
 	if _, err := c.Purge(deadline(t), "nowhere"); !errors.As(err, &refused) || refused.Code != 404 {
 		t.Errorf("Purge of a missing queue: %v, want 404", err)
+	}
+}
+
+// The fake broker announces no capability, so it stands for one that counts each returned message as an attempt.
+func TestAConsumerThatMayQuitPrefetchesNothingWhereReturnsCount(t *testing.T) {
+	parallel(t)
+	f := startFake(t, confirmAll)
+	f.ignored = amqp.IDBasicConsume
+	c := dial(t, f.url(), quick())
+	ctx, cancel := context.WithCancel(t.Context())
+	var consuming sync.WaitGroup
+	defer consuming.Wait()
+	defer f.stop() // It would never answer the consumer.
+	defer cancel()
+	consuming.Go(func() {
+		_ = c.Consume(ctx, "q", client.ConsumerConfig{Prefetch: 200, MayQuit: true}, func(context.Context, *client.Delivery) error { return nil })
+	})
+	wait.For(t, "the prefetch", func() bool { return f.prefetch.Load() != 0 })
+	if got := f.prefetch.Load(); got != 1 {
+		t.Errorf("the prefetch is %d, want 1", got)
 	}
 }

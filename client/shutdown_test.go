@@ -217,13 +217,16 @@ func TestAShutdownDoublesNoRetry(t *testing.T) {
 	between, through := newProxy(t, server.URL())
 	ctx, stop := context.WithCancel(deadline(t))
 	defer stop()
-	config := client.ConsumerConfig{RetryPauses: []time.Duration{time.Millisecond}, Drain: time.Millisecond, Prefetch: 1}
+	config := client.ConsumerConfig{RetryPauses: []time.Duration{time.Millisecond, time.Millisecond}, Drain: time.Millisecond, Prefetch: 1}
 	handling, ended := make(chan context.Context, 1), make(chan error, 1)
 	worker := dial(t, through, logged(t))
 	go func() {
-		ended <- worker.Consume(ctx, "q", config, func(ctx context.Context, _ *client.Delivery) error {
-			between.Set(proxy.Passes, proxy.Silent)
-			handling <- ctx
+		ended <- worker.Consume(ctx, "q", config, func(ctx context.Context, d *client.Delivery) error {
+			// The channel for the copies opens in the background, and needs answers. The first copy proves that it is open.
+			if d.Attempt == 2 {
+				between.Set(proxy.Passes, proxy.Silent)
+				handling <- ctx
+			}
 			return errors.New("no")
 		})
 	}()

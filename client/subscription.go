@@ -52,7 +52,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 			closed: ch.NotifyClose(make(chan *amqp091.Error, 1)), revoked: ch.NotifyCancel(make(chan string, 1)),
 			counts: &k.client.counts, identifies: k.config.Identities && s.has(identityCapability), clogged: make(chan struct{}, 1),
 		}
-		err = ch.Qos(max(k.config.Prefetch, 0), 0, false)
+		err = ch.Qos(k.prefetchAt(s), 0, false)
 		if err == nil && k.retrier != nil {
 			err = k.retrier.prepare(s, ch)
 		}
@@ -66,6 +66,14 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 		fresh.settlements = newSettlements(ch)
 		return fresh, nil
 	}, (*subscription).close)
+}
+
+// prefetchAt returns the prefetch to ask a broker for. 0 means no limit.
+func (k *consumer) prefetchAt(s *session) int {
+	if k.config.MayQuit && !s.has(releaseCapability) {
+		return 1
+	}
+	return max(k.config.Prefetch, 0)
 }
 
 // delivery wraps one of the subscription's AMQP deliveries.

@@ -2,6 +2,7 @@ package log
 
 import (
 	"encoding/binary"
+	"hash/crc32"
 	"iter"
 )
 
@@ -10,7 +11,7 @@ import (
 const borrowBytes = 64 << 10
 
 // batch encodes the records of one group commit, and assigns each record a segment and an offset. A
-// segment ends with the record that brings it to or beyond the segment size.
+// segment ends with the record that brings it to or beyond the segment size, or with the check record after that.
 type batch struct {
 	limit    int64      // segment size in bytes
 	bytes    []byte     // the records with their length prefixes, without the borrowed payloads
@@ -23,6 +24,11 @@ type batch struct {
 	first    uint64 // segment.first: the sequence number of the segment's first record
 	offset   int64
 	sequence uint64
+
+	// If the batch has check records (correct.go), these fields describe the bytes that the next one will cover.
+	hasChecks bool
+	unchecked int64
+	secondSum uint32
 }
 
 // borrowed is a large payload that the batch has not copied.
@@ -42,6 +48,7 @@ type roll struct {
 func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	r.size = headerSize + int64(len(payload))
 	r.offset = b.offset + int64(prefixLen(r.size))
+	prefix := len(b.bytes)
 	b.bytes = binary.AppendUvarint(b.bytes, uint64(r.size))
 	start := len(b.bytes)
 	b.bytes = appendHeader(b.bytes, *r)
@@ -53,13 +60,27 @@ func (b *batch) add(r *record, payload []byte) (segment uint32) {
 	seal(b.bytes[start:], payload, b.first, r.offset)
 	b.size += int(r.offset + r.size - b.offset)
 
+	if r.isCheck() {
+		b.unchecked, b.secondSum = 0, 0
+	} else if b.hasChecks && r.kind != kindSynced { // A synced record comes first in its batch, and needs no check.
+		b.unchecked += framed(r.size)
+		b.secondSum = crc32.Update(crc32.Update(b.secondSum, crc32.IEEETable, b.bytes[prefix:]), crc32.IEEETable, payload)
+	}
+
 	segment = b.segment
 	b.sequence++
-	if b.offset = r.offset + r.size; b.offset >= b.limit {
+	if b.offset = r.offset + r.size; b.offset >= b.limit && b.unchecked == 0 {
+		b.endSegment()
+	}
+	return segment
+}
+
+// endSegment lets the next record begin a segment, unless it does so anyway.
+func (b *batch) endSegment() {
+	if b.offset > 0 {
 		b.segment, b.first, b.offset = b.segment+1, b.sequence, 0
 		b.rolls = append(b.rolls, roll{len(b.bytes), b.first})
 	}
-	return segment
 }
 
 // pieces yields what must be written for the records between two offsets of b.bytes.

@@ -115,7 +115,7 @@ func (c *catalog) apply(r record) {
 		}
 	case kindFront:
 		c.front = max(c.front, r.index)
-	case kindSynced:
+	case kindSynced, kindVoid:
 	}
 }
 

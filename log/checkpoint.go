@@ -88,7 +88,7 @@ func (l *Log) advanceFloor(c *checkpoint, out *checksumWriter) error {
 	if c.replaced, _, err = l.replacementFor(c.group, c.at); err != nil {
 		return out.abandon(err)
 	}
-	if err := c.finish(l.files, out); err != nil {
+	if err := l.finishCheckpoint(c, out); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -112,7 +112,7 @@ func (l *Log) replaceLog(c *checkpoint, out *checksumWriter) error {
 	if err != nil {
 		return out.abandon(err)
 	}
-	if err := c.finish(l.files, out); err != nil {
+	if err := l.finishCheckpoint(c, out); err != nil {
 		return err
 	}
 	return l.writer.do(&task{run: func() error {
@@ -175,16 +175,20 @@ func (c *checkpoint) begin(system files.System, write func(io.Writer) error) (*c
 	return out, nil
 }
 
-// finish writes the end of the file and renames it, which makes the checkpoint take
-// effect.
-func (c *checkpoint) finish(system files.System, out *checksumWriter) error {
-	if err := c.rename(system, out); err != nil {
+// finishCheckpoint writes the end of the file and renames it, which makes the checkpoint take effect.
+func (l *Log) finishCheckpoint(c *checkpoint, out *checksumWriter) error {
+	if err := c.rename(l.files, out); err != nil {
 		return err
 	}
-	return system.SyncDirectory(filepath.Dir(c.path))
+	err := l.files.SyncDirectory(filepath.Dir(c.path))
+	if err != nil {
+		// The rename may or may not be durable. Only the next Open can find out, so stop the log.
+		l.fail(fmt.Errorf("log: checkpoint of group %d: %w", c.group, err))
+	}
+	return err
 }
 
-// rename is like finish, but does not make the new name durable. After an error, the checkpoint has
+// rename is like finishCheckpoint, but does not make the new name durable. After an error, the checkpoint has
 // no effect.
 func (c *checkpoint) rename(system files.System, out *checksumWriter) error {
 	err := c.encodeTail(out)
@@ -216,14 +220,14 @@ func (c *checkpoint) encodeState(out *checksumWriter, write func(io.Writer) erro
 
 func (c *checkpoint) encodeTail(out *checksumWriter) error {
 	var b []byte
-	if len(c.replaced) == 0 {
-		b = make([]byte, replacementSize) // Zeros mean that nothing is replaced.
-	}
 	for _, r := range c.replaced {
 		b = binary.LittleEndian.AppendUint64(b, r.from)
 		b = binary.LittleEndian.AppendUint64(b, r.before)
 	}
-	b = binary.LittleEndian.AppendUint64(b, uint64(c.size))
+	stateBytes := binary.LittleEndian.AppendUint64(nil, uint64(c.size))
+	b = binary.LittleEndian.AppendUint64(b, checkpointSum(crc32.Update(out.secondSum, crc32.IEEETable, b), stateBytes))
+	b = binary.LittleEndian.AppendUint64(b, 0) // So this pair replaces nothing.
+	b = append(b, stateBytes...)
 	if _, err := out.Write(b); err != nil {
 		return err
 	}
@@ -233,13 +237,14 @@ func (c *checkpoint) encodeTail(out *checksumWriter) error {
 	return out.out.Flush()
 }
 
-// checksumWriter writes a checkpoint file and computes its checksum.
+// checksumWriter writes a checkpoint file and computes its checksums.
 type checksumWriter struct {
 	files files.System
 	file  files.File
 	out   *bufio.Writer
-	sum   uint32
 	n     int64
+
+	sum, secondSum uint32
 }
 
 // abandon removes the file. It returns the given error, joined with any cleanup errors.
@@ -249,6 +254,7 @@ func (w *checksumWriter) abandon(why error) error {
 
 func (w *checksumWriter) Write(b []byte) (int, error) {
 	w.sum = crc32.Update(w.sum, castagnoli, b)
+	w.secondSum = crc32.Update(w.secondSum, crc32.IEEETable, b)
 	w.n += int64(len(b))
 	return w.out.Write(b)
 }
@@ -376,6 +382,10 @@ func (r *recovery) loadCheckpoints() error {
 	}
 	for _, path := range paths {
 		c, f, err := openCheckpointFile(r.files, path)
+		if r.mends && errors.Is(err, ErrDamaged) && correctCheckpoint(r.files, path) {
+			r.logger.Warn("corrected a flipped bit in a checkpoint: check the disk", "file", path)
+			c, f, err = openCheckpointFile(r.files, path)
+		}
 		if errors.Is(err, ErrDamaged) && !isTombstone(path) {
 			r.logger.Error("skipped a damaged checkpoint", "error", err)
 			continue

@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 // writeAndSync is the second half of a group commit: it writes the batch, publishes it
 // to readers, and syncs. It returns how long the fsync took.
 func (w *writer) writeAndSync() (time.Duration, error) {
+	w.addCheck()
 	rolled := len(w.batch.rolls) > 0
-	if len(w.staged) > 0 {
+	if len(w.staged) > 0 || rolled {
 		if err := w.write(); err != nil {
 			return 0, fmt.Errorf("log: write: %w", err)
 		}
@@ -20,6 +23,7 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	w.publish()
 	took, err := w.syncIfDue()
 	if err == nil && w.synced {
+		w.running.extend(&w.side, len(w.side.body))
 		err = w.log.syncedEnd.advance(w.end)
 	}
 	if err != nil {
@@ -81,6 +85,7 @@ func (w *writer) openTail(path string, written int64) error {
 		return errors.Join(err, f.Close())
 	}
 	w.tail, w.written, w.allocated = f, written, info.Size()
+	w.log.anchors.tail.Store(files.AnchorOf(f, info))
 	return nil
 }
 

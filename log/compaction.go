@@ -29,6 +29,9 @@ const (
 	maxStall = 50 * time.Millisecond
 )
 
+// errAwaitsMending says that compaction waits until the log's owner has mended or released a damaged entry.
+var errAwaitsMending = errors.New("log: compaction waits at a damaged entry")
+
 // compactor is the goroutine that writes side indexes and compacts. It reads the live
 // records of the oldest segment, hands them to the writer in pieces, and then drops the
 // segment.
@@ -49,11 +52,16 @@ type compactor struct {
 	// followLive. Log.mu guards it.
 	recentLive     int64
 	rest           restDetector
-	isShortOfSpace atomic.Bool // see Log.SetShortOfSpace
+	isShortOfSpace atomic.Bool  // see Log.SetShortOfSpace
+	freeLimit      atomic.Int64 // see Log.SetFreeLimit
 
 	// This mutex is held while a segment is compacted, and while a checkpoint replaces a group's log.
 	compacting longlock.Mutex
 	borrowed   int64 // the space that Shrink has taken from a disk that is short of it; guarded by compacting
+	// stuck is the place of the damaged entry that compaction has met last, and stuckAt its record. Both are guarded by
+	// compacting.
+	stuck   place
+	stuckAt record
 }
 
 func newCompactor(l *Log) *compactor {
@@ -108,9 +116,14 @@ func (m *compactor) run() {
 		case <-m.log.failure.ch:
 			return
 		}
+		m.sealIfThatEndsAlarm()
 		m.saveIndexes()
 		for !m.stopping() && m.isDue() {
-			if err := m.compactOldest(); errors.Is(err, ErrDamaged) && !m.checkDue() {
+			err := m.compactOldest()
+			if errors.Is(err, errAwaitsMending) {
+				break
+			}
+			if errors.Is(err, ErrDamaged) && !m.checkDue() {
 				// The log can do without this space, and an operator can still purge the damaged message.
 				m.log.options.Logger.Error("a damaged segment stays as it is", "err", err)
 				m.rest.damaged, _ = m.oldest()
@@ -121,6 +134,9 @@ func (m *compactor) run() {
 				break
 			}
 			m.saveIndexes()
+			if m.isShortOfSpace.Load() {
+				m.trimSpares(0)
+			}
 			calm = time.After(calmTime)
 		}
 		if m.rest.isResting() || m.isShortOfSpace.Load() {
@@ -207,6 +223,9 @@ func (m *compactor) compactOldest() error {
 // REQUIRES: compacting held, and the oldest segment is sealed.
 func (m *compactor) compactOldestLocked() error {
 	oldest, live := m.oldest()
+	if m.stuck.segment == oldest.id && m.isAt(m.stuckAt, m.stuck) {
+		return errAwaitsMending
+	}
 	if live > 0 {
 		if err := m.rewriteLive(oldest); err != nil {
 			return err
@@ -286,6 +305,9 @@ func (m *compactor) rewriteLive(s *segment) error {
 			return false
 		}
 		rewritten, err := m.read(s, r, from)
+		if errors.Is(err, ErrDamaged) && m.log.options.OnDamage != nil {
+			m.stuck, m.stuckAt, err = from, r, errAwaitsMending
+		}
 		if err != nil {
 			failed = err
 			return false
@@ -307,10 +329,10 @@ func (m *compactor) isAt(r record, at place) bool {
 func (m *compactor) read(s *segment, r record, from place) (liveRecord, error) {
 	b := make([]byte, r.size)
 	if err := m.log.readAt(s, b, r.offset); err != nil {
-		return liveRecord{}, err
+		return liveRecord{}, m.log.noteDamage(r.group, r.index, err)
 	}
 	whole, payload, err := verify(b, r.group, r.index, located{place: from, file: s})
-	return liveRecord{record: whole, from: from, payload: payload}, err
+	return liveRecord{record: whole, from: from, payload: payload}, m.log.noteDamage(r.group, r.index, err)
 }
 
 // sideIndexOf loads a sealed segment's side index, or builds it.

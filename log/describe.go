@@ -70,19 +70,25 @@ func Describe(dir string) (Summary, error) {
 	return s, nil
 }
 
-// sizeOf returns the total size of the files below dir. It ignores files that vanish meanwhile.
+// sizeOf returns the total size of the files in a log's directories, which may be links. It ignores files that vanish
+// meanwhile.
 func sizeOf(dir string) (size int64, err error) {
-	err = filepath.WalkDir(dir, func(_ string, f fs.DirEntry, err error) error {
-		if err != nil || f.IsDir() {
-			return ignoreMissing(err)
+	for _, name := range []string{"", segmentsName, indexesName, checkpointsName} {
+		entries, err := files.OS.ReadDir(filepath.Join(dir, name))
+		if ignoreMissing(err) != nil {
+			return 0, err
 		}
-		info, err := f.Info()
-		if err == nil {
-			size += info.Size()
+		for _, e := range entries {
+			info, err := e.Info()
+			if ignoreMissing(err) != nil {
+				return 0, err
+			}
+			if err == nil && info.Mode().IsRegular() {
+				size += info.Size()
+			}
 		}
-		return ignoreMissing(err)
-	})
-	return size, err
+	}
+	return size, nil
 }
 
 func ignoreMissing(err error) error {

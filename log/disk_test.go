@@ -148,7 +148,7 @@ func (d *disk) step(name, path string, do func(failed error) error) error {
 	if d.mu.killed {
 		return errKilled
 	}
-	if failed != nil && name != "sync" && name != "seal" {
+	if failed != nil && name != "sync" && name != "sync end" && name != "seal" {
 		return failed
 	}
 	return do(failed)

@@ -35,7 +35,11 @@ type cachedFile struct {
 func (f *cachedFile) inode() *inode { return f.disk.mu.cached[f.disk.relative(f.Name())] }
 
 func (f *cachedFile) SyncData() error {
-	return f.disk.step("sync", f.Name(), func(failed error) error { return f.disk.write(f.Name(), failed) })
+	name := "sync"
+	if filepath.Base(f.Name()) == syncedEndName {
+		name = "sync end" // A timer starts this step, so a hook that waits for another sync must not see it.
+	}
+	return f.disk.step(name, f.Name(), func(failed error) error { return f.disk.write(f.Name(), failed) })
 }
 
 func (f *cachedFile) Sync() error {

@@ -33,10 +33,13 @@
 //	DIR/incarnation                               16 hexadecimal digits
 //	DIR/synced                                    the synced end: how far the log must reach
 //	DIR/condemned                                 text; if it exists, the log has lost entries (condemn.go)
+//	DIR/holes                                     JSON; if it exists, entries may be missing (holes.go)
+//	DIR/damaged/                                  copies of damaged bytes, for the operator
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
 //	DIR/wal/spare-N                               files of dropped segments, reused for new segments
-//	DIR/wal/spare-start, spare-release            space reserved for a full disk (reserve.go)
+//	DIR/wal/spare-start*, spare-release*          room reserved for a full disk (reserve.go)
 //	DIR/index/%020d                               side index of the sealed segment of that name
+//	DIR/index/newest                              running index: the synced records of the newest segment
 //	DIR/checkpoints/GROUP-INDEX-TERM.checkpoint   a group's state at a position
 //
 // # Record
@@ -61,9 +64,12 @@
 //	                   index, and the payload is the vote (8 bytes). Only the newest one is valid
 //	kind 4 synced      all earlier records were synced before this record was written
 //	kind 5 front       the field "index" holds the sequence at which the log begins; the
-//	                   segments before that sequence are dropped
+//	                   segments before that sequence are dropped. With the index 0 it drops nothing, and
+//	                   is a check record: the high half of "term" counts the bytes before it that it
+//	                   covers, and the low half is their second checksum (correct.go)
 //	kind 6 refill      an entry from another broker, for a future checkpoint; the entry belongs
 //	                   to the group once the floor has reached its index
+//	kind 7 void        fills the place of lost records; its other fields and its payload are zeros
 //
 // The CRC covers everything after itself. It is seeded with a hash of the record's place (the
 // segment's name and the offset), which is not stored. So a record is valid only where it was
@@ -88,6 +94,13 @@
 // A side index that is missing or damaged, or does not match its segment's size, is rebuilt from
 // the segment.
 //
+// The running index (running_index.go) has the same records, in pieces:
+//
+//	piece: bytes of the records, as a uvarint | records … | crc32c 4
+//
+// A piece's CRC covers the records of all pieces so far. It is seeded with a hash of the segment's name and the
+// incarnation. The index ends before the first invalid piece.
+//
 // # Checkpoint
 //
 //	"MQCKP" 0 0 1 | group 4 | term 8 | index 8 | state … |
@@ -98,8 +111,10 @@
 // affected. A record no longer belongs to the group if its sequence is below "replaced before" and its
 // index is at least "replaced from", unless it is a refill record. The two numbers are stored in the
 // file so that one rename applies both the checkpoint and the replacement. As long as replaced records
-// may be on disk, later checkpoints repeat the pair, and may add other pairs. Zeros mean that nothing
-// is replaced. refill.go explains how the log gets the bodies that such a checkpoint refers to.
+// may be on disk, later checkpoints repeat the pair, and may add other pairs. A pair that ends with 0
+// replaces nothing. Since release 0.8.0 the last pair is of that kind, and begins with 2^32 plus the second checksum
+// of all bytes but that pair and the CRC. refill.go explains how the log gets the bodies that a replacing
+// checkpoint refers to.
 //
 // To forget a group, the log writes a checkpoint at index 0 without a state. That checkpoint replaces
 // everything from index 0 on, including refill records and the commit index of hard states. All later
@@ -136,6 +151,11 @@
 //
 // Open does not read the payloads of sealed segments. Damage to those payloads is found by Read,
 // by compaction or by Verify.
+//
+// An owner that sets Options.OnDamage gets more. Open then corrects a flipped bit (correct.go). It restores
+// the records that the running index lists, and seals the segment if some of their entries stay damaged. A log that has
+// no other copy also goes on without unlisted records (holes.go). An open log lets its owner replace, correct or set
+// aside a damaged entry (damage.go).
 //
 // Open reads from the page cache, which after a failed fsync may hold data that the disk lacks. So
 // unless the log was closed cleanly, Open copies the newest segment to a new file. It syncs and

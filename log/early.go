@@ -21,6 +21,7 @@ const backgroundSyncInterval = 2 * time.Millisecond
 type backgroundSync struct {
 	upto int64  // the end of the newest segment's records when the fsync began
 	end  uint64 // writer.end when the fsync began
+	side int    // the length of the side index's body when the fsync began
 	took time.Duration
 	err  error
 }
@@ -44,11 +45,12 @@ func (w *writer) syncInBackground() {
 		return
 	}
 	result, tail, upto, end := make(chan backgroundSync, 1), w.tail, w.written, w.end
+	side := len(w.side.body)
 	w.syncing, w.syncDue, w.nextSync = result, nil, began.Add(backgroundSyncInterval)
 	w.log.queue.setSyncing(began)
 	go func() {
 		err := tail.SyncData()
-		result <- backgroundSync{upto, end, time.Since(began), err}
+		result <- backgroundSync{upto, end, side, time.Since(began), err}
 	}()
 }
 
@@ -61,6 +63,7 @@ func (w *writer) endBackgroundSync(s backgroundSync) {
 		w.log.fail(fmt.Errorf("log: sync %s: %w", w.tail.Name(), s.err))
 		return
 	}
+	w.running.extend(&w.side, s.side)
 	if err := w.log.syncedEnd.advance(s.end); err != nil {
 		w.log.fail(err)
 		return

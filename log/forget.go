@@ -74,12 +74,7 @@ func (l *Log) forgetGroup(c *checkpoint) error {
 	if err != nil {
 		return err
 	}
-	if err := c.rename(l.files, out); err != nil {
-		return err
-	}
-	if err := l.files.SyncDirectory(filepath.Dir(c.path)); err != nil {
-		// The rename may or may not be durable. Only the next Open can find out, so stop the log.
-		l.fail(fmt.Errorf("log: forget group %d: %w", c.group, err))
+	if err := l.finishCheckpoint(c, out); err != nil {
 		return err
 	}
 	l.mu.Lock()

@@ -219,7 +219,7 @@ func TestForgetIsAtomicAcrossCrashes(t *testing.T) {
 	older := checkpoint{group: 1, at: at(1, 1), path: filepath.Join(l.dir, checkpointsName, checkpointName(1, at(1, 1)))}
 	out, err := older.begin(l.files, writeNothing)
 	if err == nil {
-		err = older.finish(l.files, out) // This simulates an older checkpoint whose removal failed.
+		err = older.rename(l.files, out) // This simulates an older checkpoint whose removal failed.
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -64,7 +64,7 @@ func TestMalformedRecordsAreRefused(t *testing.T) {
 		"nothing":                           nil,
 		"zeros":                             make([]byte, 64),
 		"truncated header":                  encodeRecord(record{kind: kindEntry}, nil, 1, 0)[:headerSize-1],
-		"unknown kind":                      encodeRecord(record{kind: 7}, nil, 1, 0),
+		"unknown kind":                      encodeRecord(record{kind: 8}, nil, 1, 0),
 		"synced record with an entry kind":  encodeRecord(record{kind: kindSynced, entryKind: 1}, nil, 1, 0),
 		"hard state without a vote":         encodeRecord(record{kind: kindHardState}, nil, 1, 0),
 		"hard state with an oversized vote": encodeRecord(record{kind: kindHardState}, make([]byte, 9), 1, 0),

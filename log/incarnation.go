@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -49,7 +50,7 @@ func incarnationOfLog(system files.System, dir string) (uint64, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return 0, err
 		}
-		if len(names) > 0 {
+		if slices.ContainsFunc(names, func(e fs.DirEntry) bool { return e.Name() != files.LostAndFound }) {
 			return 0, missing
 		}
 	}

@@ -16,7 +16,7 @@ type RecordInfo struct {
 	File        string // path of the segment
 	Offset      int64  // offset of the record in File
 	Sequence    uint64 // the record's number in the log, from 1
-	Kind        string // one of "entry", "moved", "hardstate", "synced", "front" and "refill"
+	Kind        string // one of "entry", "moved", "hardstate", "synced", "front", "check", "refill" and "void"
 	Group       entry.GroupID
 	Term, Index uint64
 	EntryKind   uint8     // Entry.Kind, if the record holds an entry
@@ -140,6 +140,9 @@ func Inspect(dir string, fn func(RecordInfo) error) (err error) {
 			}
 			if r.kind == kindHardState {
 				info.HardState = HardState{Term: r.term, Vote: r.vote, Commit: r.index}
+			}
+			if r.isCheck() {
+				info.Kind, info.Term = "check", 0
 			}
 			sequence++
 			return fn(info)

@@ -50,8 +50,9 @@ type Log struct {
 	compactor *compactor
 	open      *fileCache
 	spares    *spares
-	reserves  reserves  // owned by KeepReserve
-	buffers   sync.Pool // *[]byte for reading ahead
+	anchors   anchors
+	reserves  struct{ ofSegments, ofCheckpoints reserves } // owned by KeepReserve
+	buffers   sync.Pool                                    // *[]byte for reading ahead
 
 	// mu guards the state that readers see. No I/O while it is held.
 	mu struct {
@@ -59,6 +60,7 @@ type Log struct {
 		*catalog
 		unsaved  []sideIndex // side indexes that the compactor has yet to write
 		repaired int64
+		holes    []Hole
 	}
 
 	failure  failure
@@ -290,7 +292,7 @@ func (l *Log) usable() error {
 	if l.queue.isClosed() {
 		return ErrClosed
 	}
-	return nil
+	return l.CheckInPlace()
 }
 
 // fail stops the log permanently. Written entries can still be read.
@@ -307,10 +309,12 @@ func (l *Log) Close() error {
 	l.closing.Lock()
 	defer l.closing.Unlock()
 	if !l.queue.isClosed() {
-		l.compactor.stop() // Stop the compactor first: it hands work to the writer.
+		_ = l.CheckInPlace() // A failure stops the log, and is returned below.
+		l.compactor.stop()   // Stop the compactor first: it hands work to the writer.
 		l.queue.close()
 		l.writer.join()
 		l.open.close()
+		l.anchors.close()
 		err := l.syncedEnd.close()
 		l.closed = errors.Join(l.failure.get(), err, l.lock.Close())
 	}

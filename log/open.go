@@ -53,6 +53,7 @@ func Open(dir string, o Options) (_ *Log, err error) {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
 	r := &recovery{dir: dir, files: o.Files, logger: o.Logger, limit: int64(o.SegmentBytes), mustExist: o.MustExist}
+	r.mends, r.alone, r.incarnation = o.OnDamage != nil, o.Alone, l.incarnation
 	if r.syncedEnd, err = loadSyncedEnd(o.Files, dir, l.incarnation); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
@@ -62,6 +63,7 @@ func Open(dir string, o Options) (_ *Log, err error) {
 	if err := l.start(r); err != nil {
 		return nil, fmt.Errorf("log: open: %w", err)
 	}
+	l.reserveScarceInodes()
 	return l, nil
 }
 
@@ -91,6 +93,9 @@ func (l *Log) start(r *recovery) error {
 	if l.spares, err = newSpares(l.files, r.catalog.dir, l.options.SegmentBytes); err != nil {
 		return err
 	}
+	if err := removeSpares(l.files, filepath.Join(l.dir, checkpointsName)); err != nil { // See reserve.go.
+		return err
+	}
 	tail := r.catalog.tail()
 	if err := checkWithLibrary(l.files, tail); err != nil {
 		return err
@@ -98,17 +103,26 @@ func (l *Log) start(r *recovery) error {
 	if err := l.files.SyncDirectory(r.catalog.dir); err != nil {
 		return err
 	}
-	l.mu.catalog, l.mu.repaired = r.catalog, r.repaired
+	l.mu.catalog, l.mu.repaired, l.mu.holes = r.catalog, r.repaired, r.holes
 	w := &writer{log: l, tasks: make(chan *task), done: make(chan struct{}), side: r.side}
 	w.batch = batch{limit: r.limit, segment: tail.id, first: tail.first, offset: tail.size, sequence: tail.first + tail.count}
+	w.batch.hasChecks = r.mends
 	w.synced, w.syncedRecordDue = true, r.syncedRecordDue
 	w.end = r.end
 	if err := w.openTail(tail.path, tail.size); err != nil {
 		return err
 	}
+	if err := l.anchors.open(l.files, l.dir); err != nil {
+		return errors.Join(err, w.tail.Close())
+	}
 	// Recovery has made every record durable, and the broker may now acknowledge any of them.
 	if l.syncedEnd, err = openSyncedEnd(l.files, l.dir, l.incarnation, w.end); err != nil {
+		l.anchors.close()
 		return errors.Join(err, w.tail.Close())
+	}
+	if r.mends {
+		w.running = openRunningIndex(l.options, r.indexDir(), l.incarnation)
+		w.running.extend(&w.side, len(w.side.body))
 	}
 	for _, g := range r.catalog.groups {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard

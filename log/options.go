@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // Policy says when the log calls fsync.
@@ -78,6 +79,13 @@ type Options struct {
 	// MustExist says that the directory has held a log. Open then reports a missing log as damage,
 	// instead of creating one.
 	MustExist bool
+	// OnDamage, if set, says that the owner mends damage (damage.go). It is called on any goroutine with each entry whose
+	// read finds damage, and must not block. Compaction then waits at such an entry. The log also writes second
+	// checksums and the running index, with which Open mends the newest segment (correct.go, running_index.go).
+	OnDamage func(id entry.GroupID, index uint64)
+	// Alone says that no other log has these entries, or counts on this log's votes. With OnDamage, Open then goes on
+	// without the records that it can't read: see Log.Holes.
+	Alone bool
 	// Files is the file system that holds the directory. Default: the operating system's.
 	Files files.System
 	// Logger receives reports of repairs and the error that stops the log. Default: none.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -68,21 +69,24 @@ func (l *Log) ReadEntry(id entry.GroupID, index uint64, dst []byte) (Entry, erro
 			if l.hasLeft(id, index, at) && !errors.Is(err, ErrClosed) {
 				continue
 			}
-			return Entry{}, err
+			return Entry{}, l.noteDamage(id, index, err)
 		}
 		r, payload, err := verify(dst, id, index, at)
 		if err != nil && l.hasLeft(id, index, at) {
 			continue // The segment was dropped, and a new segment is overwriting its file.
 		} else if err != nil {
-			return Entry{}, err
+			return Entry{}, l.noteDamage(id, index, err)
 		}
 		return Entry{Term: r.term, Index: index, Kind: r.entryKind, Payload: dst[:copy(dst, payload)]}, nil
 	}
 }
 
-// readAt fills b from a segment. A short read is reported as damage.
+// readAt fills b from a segment. A short read and an unreadable sector are reported as damage.
 func (l *Log) readAt(s *segment, b []byte, offset int64) error {
 	n, err := l.open.readSome(s, b, offset)
+	if baddisk.IsUnreadable(err) {
+		return &DamagedError{File: s.path, Offset: offset, Reason: err.Error()}
+	}
 	if err == nil && n < len(b) {
 		return &DamagedError{File: s.path, Offset: offset, Reason: fmt.Sprintf("file ends within a record of %d bytes", len(b))}
 	}
@@ -135,13 +139,13 @@ func (l *Log) ReadRange(id entry.GroupID, first, last uint64, fn func(Entry) err
 			if err != nil && !errors.Is(err, ErrClosed) && l.hasLeft(id, i, places[k]) {
 				break // Look up the places again, starting with this entry.
 			} else if err != nil {
-				return err
+				return l.noteDamage(id, i, err)
 			}
 			r, payload, err := verify(b, id, i, places[k])
 			if err != nil && l.hasLeft(id, i, places[k]) {
 				break
 			} else if err != nil {
-				return err
+				return l.noteDamage(id, i, err)
 			}
 			if err := fn(Entry{Term: r.term, Index: i, Kind: r.entryKind, Payload: payload}); err != nil {
 				return err
@@ -179,6 +183,10 @@ func (w *window) record(l *Log, at located) ([]byte, error) {
 	}
 	if w.file != at.file || offset < w.offset || offset+size > w.offset+int64(len(w.bytes)) {
 		n, err := l.open.readSome(at.file, w.buffer[:min(int64(len(w.buffer)), at.end-offset)], offset)
+		if baddisk.IsUnreadable(err) { // The bad sector may belong to a later record.
+			w.file = nil
+			return w.buffer[:size], l.readAt(at.file, w.buffer[:size], offset)
+		}
 		if err != nil {
 			w.file = nil
 			return nil, err

@@ -19,6 +19,7 @@ const (
 	kindSynced    kind = 4 // states that all earlier records were synced before this one was written
 	kindFront     kind = 5 // marks where the log begins: the index field holds a segment's sequence number, and all earlier segments are dropped
 	kindRefill    kind = 6 // an entry for a future checkpoint; the entry becomes part of the group's log once a checkpoint covers its index
+	kindVoid      kind = 7 // fills the place of lost records: see holes.go
 )
 
 func (k kind) String() string {
@@ -35,6 +36,8 @@ func (k kind) String() string {
 		return "front"
 	case kindRefill:
 		return "refill"
+	case kindVoid:
+		return "void"
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
@@ -128,7 +131,7 @@ func parseHeader(b []byte, size int64) (r record, sum uint32, err error) {
 	}
 	payload := size - headerSize
 	switch r.kind {
-	case kindEntry, kindRewritten, kindRefill:
+	case kindEntry, kindRewritten, kindRefill, kindVoid:
 	case kindHardState:
 		if payload != voteSize {
 			return record{}, 0, fmt.Errorf("hard state with %d bytes of payload", payload)

@@ -32,9 +32,18 @@ type recovery struct {
 	// gap describes the last gap between two segments. gapEnd is the first sequence number after it.
 	gap    error
 	gapEnd uint64
+
+	// These fields belong to holes.go.
+	mends, alone bool
+	incarnation  uint64
+	mended       []uint64 // the segments that mend has tried
+	holes        []Hole
 }
 
 func (r *recovery) run() error {
+	if err := r.loadHoles(); err != nil {
+		return err
+	}
 	for {
 		r.catalog = newCatalog(filepath.Join(r.dir, segmentsName))
 		r.gap = nil
@@ -42,7 +51,10 @@ func (r *recovery) run() error {
 			return err
 		}
 		if err := r.loadSegments(); err != nil {
-			return err
+			if err := r.mend(err); err != nil {
+				return err
+			}
+			continue
 		}
 		again, err := r.removeDroppedSegments()
 		if err != nil {
@@ -52,7 +64,7 @@ func (r *recovery) run() error {
 			break
 		}
 	}
-	if err := checkComplete(r.catalog); err != nil {
+	if err := checkComplete(r.catalog); err != nil && !r.holesExplainGaps() {
 		return err
 	}
 	for _, g := range r.catalog.groups {
@@ -166,6 +178,9 @@ func (r *recovery) save(side *sideIndex) {
 // option AllowEmpty is set, and takes the next sequence number from the segment's file name.
 // REQUIRES: the preceding segment is durable.
 func (r *recovery) begin(first uint64) error {
+	if err := removeSpares(r.files, r.catalog.dir); err != nil { // The disk may have no other inode.
+		return err
+	}
 	s := r.catalog.addSegment(first)
 	f, err := r.files.OpenFile(s.path, os.O_CREATE|os.O_WRONLY|os.O_EXCL, filePerms)
 	if err != nil {
@@ -182,7 +197,7 @@ func (r *recovery) begin(first uint64) error {
 // segments.
 func (r *recovery) removeDroppedSegments() (bool, error) {
 	c := r.catalog
-	if oldest := c.segments[0]; oldest.first > c.front {
+	if oldest := c.segments[0]; oldest.first > c.front && len(r.holes) == 0 {
 		return false, &DamagedError{File: filepath.Join(c.dir, segmentName(c.front)), Reason: "missing, although compaction never dropped it"}
 	}
 	n := 0

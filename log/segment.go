@@ -32,7 +32,7 @@ func newSegment(dir string, id uint32, first uint64) *segment {
 }
 
 // maxOpenSegments is the maximum number of segment files that are open for reading.
-const maxOpenSegments = 128
+const maxOpenSegments = 96
 
 // fileCache keeps up to maxOpenSegments segments open for reading. When it is full, it closes the
 // segment that was opened first.

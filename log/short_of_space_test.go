@@ -41,3 +41,42 @@ func TestALogThatIsShortOfSpaceGivesItsDeadRecordsBack(t *testing.T) {
 		})
 	}
 }
+
+func TestALogCopiesEverythingOnlyIfThatEndsTheAlarm(t *testing.T) {
+	const limit = 100 << 20
+	for _, c := range []struct {
+		name     string
+		released uint64
+		lack     int64
+		ends     bool
+	}{
+		{"dead bytes in a sealed segment", backlogEntries - 4, backlogEntryBytes / 2, true},
+		{"dead bytes in the newest segment", backlogEntries, backlogEntryBytes / 2, true},
+		{"too few dead bytes", backlogEntries - 4, 2 * backlogEntryBytes, false},
+		{"only the log's own records", 0, 1, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := memdisk.New(1)
+			l := openWithBacklog(t, disk.Mount())
+			l.ReleaseExcept(1, func(index uint64) bool { return index != c.released })
+			synctest.Wait()
+			disk.SetFree(limit - c.lack)
+			l.SetFreeLimit(limit)
+			for range 3 {
+				l.SetShortOfSpace(true)
+				synctest.Wait()
+			}
+			free, _ := l.FreeSpace()
+			if copied := l.Stats().RewrittenBytes; (free >= limit) != c.ends || (copied > 0) != c.ends || l.Err() != nil {
+				t.Errorf("%s: the log has copied %d bytes, and lacks %d (error: %v); want copies and the alarm's end: %v", c.name, copied, limit-free, l.Err(), c.ends)
+			}
+			mustClose(t, l)
+			l, err := open(memoryDir, l.options, disk.Mount())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer mustClose(t, l)
+			wantEntry(t, l, 1, 1, backlogEntries-1, backlogEntryBytes)
+		})
+	}
+}

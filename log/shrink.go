@@ -20,9 +20,11 @@ func (l *Log) hasRoomFor(bytes int64) bool {
 	return l.hasFree(bytes + freeSegments*int64(l.options.SegmentBytes))
 }
 
+// hasFree also asks for the inodes of some new segments.
 func (l *Log) hasFree(bytes int64) bool {
-	free, err := l.files.FreeSpace(l.dir)
-	return err != nil || free >= bytes
+	volume, _ := l.files.Volume(l.mu.dir) // After a failure, no limit of inodes is known.
+	free, err := l.FreeSpace()
+	return (err != nil || free >= bytes) && volume.HasInodes(freeSegments)
 }
 
 // ShrinkableSize returns the size of an entry's payload, or 0 if the entry is gone or above the floor.

@@ -9,6 +9,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -100,7 +101,7 @@ func (x *sideIndex) each(fn func(record) bool) error {
 func nextSide(in *varint.Reader, prev record) record {
 	tag := in.Byte()
 	r := record{kind: kind(tag & sideKindMask), group: prev.group, index: prev.index + 1, term: prev.term}
-	if r.kind < kindEntry || r.kind > kindRefill || tag > sideKindMask|sideSameGroup|sideNextIndex|sideSameTerm {
+	if r.kind < kindEntry || tag > sideKindMask|sideSameGroup|sideNextIndex|sideSameTerm {
 		in.Fail("tag")
 	}
 	if tag&sideSameGroup == 0 {
@@ -164,7 +165,7 @@ func sideIndexPath(dir string, first uint64) string {
 // was written for a segment with a different name or size.
 func loadSideIndex(system files.System, dir string, first uint64, size int64) (*sideIndex, error) {
 	b, err := files.ReadFile(system, sideIndexPath(dir, first))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || baddisk.IsUnreadable(err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -138,7 +139,7 @@ func (p *faulty) fault() string {
 		p.locked(func() { p.files.mu.room = room{limited: true, pages: after, thin: kind == "thin"} })
 	default:
 		p.files.hook(func(step, path string) error {
-			if step != kind {
+			if strings.TrimSuffix(step, " end") != kind {
 				return nil
 			}
 			if after--; after > 0 {

@@ -28,6 +28,7 @@ type writer struct {
 	done      chan struct{}
 
 	side         sideIndex // side index of the newest segment
+	running      runningIndex
 	batch        batch
 	usualBatch   int // moving average of the written batches' sizes
 	staged       []staged
@@ -60,6 +61,7 @@ type staged struct {
 type task struct {
 	rewritten []liveRecord
 	front     *segment     // if set: the oldest segment to keep; all earlier segments are dropped
+	seals     bool         // the newest segment ends after the task's records
 	run       func() error // if set: called once all earlier appends are durable
 	done      chan<- error // capacity 1
 }
@@ -87,6 +89,7 @@ func (w *writer) do(t *task) error {
 
 func (w *writer) run() {
 	defer close(w.done)
+	defer w.running.close()
 	var tick <-chan time.Time
 	if w.log.options.Fsync == Interval {
 		ticker := time.NewTicker(w.log.options.FsyncInterval)
@@ -358,6 +361,10 @@ func (w *writer) stageTask(t *task) {
 		}
 		w.add(record{kind: kindFront, index: t.front.first}, nil, place{})
 	}
+	if t.seals {
+		w.addCheck()
+		w.batch.endSegment()
+	}
 	// A rewritten entry must be durable before its old segment is dropped. Earlier appends must be
 	// durable before a checkpoint takes effect.
 	w.mustSync = true
@@ -396,5 +403,15 @@ func (w *writer) add(r record, payload []byte, old place) {
 	w.staged = append(w.staged, staged{r, segment, old})
 	if r.kind != kindSynced {
 		w.end = w.batch.sequence
+	}
+	if w.batch.offset >= w.batch.limit {
+		w.addCheck()
+	}
+}
+
+// addCheck appends a check record, if any records of the batch wait for one.
+func (w *writer) addCheck() {
+	if w.batch.unchecked > 0 {
+		w.add(checkRecord(w.batch.unchecked, w.batch.secondSum), nil, place{})
 	}
 }

@@ -107,6 +107,7 @@ func rabbitmqConfig() v1.Config {
 			"HOME=/var/lib/rabbitmq", "RABBITMQ_HOME=/opt/rabbitmq", "RABBITMQ_DATA_DIR=/var/lib/rabbitmq",
 			"MIRRORMQ_RABBITMQ_CONFIG=/etc/rabbitmq", "MIRRORMQ_DATA=/var/lib/rabbitmq/mirrormq",
 			"MIRRORMQ_RABBITMQ_STARTUP_LINES=true",
+			"MIRRORMQ_PROMETHEUS_LOGIN=true", // The image enables the plugin for metrics, and not its user.
 		},
 		Volumes:      map[string]struct{}{"/var/lib/rabbitmq": {}},
 		ExposedPorts: map[string]struct{}{"5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {}, "15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "61613/tcp": {}, "15674/tcp": {}, "1883/tcp": {}, "15675/tcp": {}, "15678/tcp": {}, "5552/tcp": {}},

@@ -100,6 +100,8 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 		m.queues.markRedelivered(op.Queue)
 	case Trim:
 		m.streams.trimAll(fx)
+	case Discard:
+		applyDiscard(m, op.Number, fx)
 	case WallClock:
 		m.streams.skew = op.skew
 	case Create:
@@ -174,6 +176,8 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.annotator.annotate(q, op, fx)
 	case Die:
 		q.die(op, m.current.now)
+	case Keep:
+		keep(q, op.Ranges)
 	case Remember:
 		m.keys.applyRemember(q, op)
 		m.current.touch(q, fx)

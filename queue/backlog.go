@@ -29,6 +29,7 @@ type Backlog struct {
 	messages          uint64
 	bytes             uint64
 	revisited         uint64
+	lastID            entry.MessageID
 	delayed, returned uint64 // how many messages wait for a delay or a pause; how many have a RetryState
 }
 
@@ -146,6 +147,7 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	}
 	c := b.cursors[0]
 	r := c.record
+	b.lastID = entry.MessageID(c.id)
 	*m = Backlogged{Queue: c.queue.id, Ref: r.message(c.id).Ref, Deliveries: r.deliveries()}
 	if c.delayed != nil {
 		b.describeDelayed(c, m)
@@ -159,6 +161,9 @@ func (b *Backlog) Next(m *Backlogged) bool {
 	}
 	return true
 }
+
+// LastID returns the id of the snapshot's message that Next has just read.
+func (b *Backlog) LastID() entry.MessageID { return b.lastID }
 
 // describe adds the state of a cursor's message to m.
 func (b *Backlog) describe(c *backlogCursor, m *Backlogged) {

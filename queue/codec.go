@@ -153,6 +153,10 @@ const (
 	Limited Kind = 68
 	// BodySizes tells a byte limit the sizes of the messages that are older than the limit. See body_sizes.go.
 	BodySizes Kind = 69
+	// Keep marks dead messages that wait for another attempt to dead-letter them. See death.go.
+	Keep Kind = 70
+	// Discard removes the messages of a damaged entry from all queues. See damage.go.
+	Discard Kind = 71
 )
 
 // String returns the constant's name in lower case, with hyphens.
@@ -164,7 +168,7 @@ func (k Kind) String() string {
 		"append", "store-offset", "trim", "restore-stream", "claim-producer", "append-claimed", "begin-turn", "store-in-turn", "wall-clock",
 		DeleteOwn: "delete-own", Seal: "seal", "unseal", "take-over", "in-epoch", "vacate", "checked", "kept-letter", "annotate",
 		"delete-offset", "cut-stream", "settle-relocated", "note-consumer", "for-each-queue", "settle-if-stored",
-		"copy", "freeze", "hand-over", "limited", "body-sizes"}
+		"copy", "freeze", "hand-over", "limited", "body-sizes", "keep", "discard"}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]
 	}

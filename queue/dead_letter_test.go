@@ -66,6 +66,22 @@ func (s *side) expectRemoved(t *testing.T, now time.Duration, want string) {
 	}
 }
 
+func TestTheNextLeaderKnowsWhichDeadMessagesAreKept(t *testing.T) {
+	s := sideWith(Settings{})
+	s.fill("abc")
+	s.apply(4, AppendKeep(nil, 1, one(1))) // No message is dead yet.
+	s.apply(5, AppendDie(nil, 1, Rejected, 7, 1, []entry.Range{{First: 1, Last: 2}}))
+	s.apply(6, AppendKeep(nil, 1, []entry.Range{{First: 2, Last: 3}}))
+	if got, want := fmt.Sprint(s.changeLeader()), "[{1 rejected [{1 2}] 2}]"; got != want {
+		t.Errorf("the new leader inherited the dead messages %s, want %s", got, want)
+	}
+	for id, want := range map[entry.MessageID]bool{1: false, 2: true, 3: false} {
+		if got := IsKept(s.m, 1, id); got != want {
+			t.Errorf("message %d is kept: %v, want %v", id, got, want)
+		}
+	}
+}
+
 func TestTheNextLeaderInheritsDeathsInTheirOrder(t *testing.T) {
 	s := sideWith(Settings{})
 	s.fill("abcde")

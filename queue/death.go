@@ -26,8 +26,12 @@ type Death struct {
 // loggedDeath is kept with a dead message until the message is settled.
 type loggedDeath struct {
 	Death
-	cause Cause
+	cause  Cause
+	isKept bool // see AppendKeep
 }
+
+// keptFlag is added to the stored cause of a kept message.
+const keptFlag = 0x40
 
 // AppendDie appends an op that marks messages as dead, so that no later leader delivers them. Their
 // sequence numbers start at the given number and follow the order of the ranges. Messages that are
@@ -43,7 +47,7 @@ func AppendDie(dst []byte, q entry.QueueID, why Cause, stream, first uint64, ran
 
 // die applies the op Die.
 func (q *queueState) die(op *Op, now int64) {
-	next := loggedDeath{op.Death, op.Cause}
+	next := loggedDeath{Death: op.Death, cause: op.Cause}
 	next.At = now
 	for _, r := range op.Ranges {
 		// A dead message's deduplication key must not keep new messages out.
@@ -64,6 +68,29 @@ func (q *queueState) die(op *Op, now int64) {
 	}
 }
 
+// AppendKeep appends an op that marks dead messages as kept: an attempt to dead-letter them has left them in their queue.
+// A later leader can so tell them from messages that have just died. Messages that are gone or not dead are ignored.
+// Brokers understand the op from format level 8 on.
+func AppendKeep(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
+	return appendRanges(appendOp(dst, Keep, q), ranges)
+}
+
+// keep applies the op Keep.
+func keep(q *queueState, ranges []entry.Range) {
+	if q.deaths == nil {
+		return
+	}
+	for _, r := range ranges {
+		q.deaths.update(uint64(r.First), uint64(r.Last), func(_ uint64, d *loggedDeath) bool {
+			d.isKept = true
+			return true
+		})
+	}
+}
+
+// IsKept reports whether an op Keep has marked a message.
+func IsKept(m *Machine, q entry.QueueID, id entry.MessageID) bool { return deathOf(m, q, id).isKept }
+
 // removeDeaths forgets the deaths of the messages in an inclusive range of ids. REQUIRES: q.deaths
 // is not nil.
 func (q *queueState) removeDeaths(first, last uint64) {
@@ -74,13 +101,15 @@ func (q *queueState) removeDeaths(first, last uint64) {
 }
 
 // Death returns the death of a message, or the zero value if the log has none.
-func (m *Machine) Death(q entry.QueueID, id entry.MessageID) Death {
+func (m *Machine) Death(q entry.QueueID, id entry.MessageID) Death { return deathOf(m, q, id).Death }
+
+func deathOf(m *Machine, q entry.QueueID, id entry.MessageID) loggedDeath {
 	s := m.queues.find(q)
 	if s == nil || s.deaths == nil {
-		return Death{}
+		return loggedDeath{}
 	}
 	d, _ := s.deaths.get(uint64(id))
-	return d.Death
+	return d
 }
 
 // DeadRun lists messages of a queue that died consecutively, of the same cause.
@@ -139,17 +168,24 @@ func (d Death) append(b []byte) []byte {
 	return appendTime(binary.AppendUvarint(binary.LittleEndian.AppendUint64(b, d.Stream), d.Sequence), d.At)
 }
 
-func appendLoggedDeath(b []byte, d loggedDeath) []byte { return append(d.append(b), byte(d.cause)) }
+func appendLoggedDeath(b []byte, d loggedDeath) []byte {
+	cause := byte(d.cause)
+	if d.isKept {
+		cause |= keptFlag
+	}
+	return append(d.append(b), cause)
+}
 
 // restoreDeaths reads the deaths of a queue's messages from a checkpoint.
 func (q *queueState) restoreDeaths(in *blockReader) {
 	t := table[loggedDeath]{pool: &q.pools.deaths}
 	readTable(in, &t, q.has, func() loggedDeath {
-		death, cause := Death{in.uint64(), in.uvarint(), in.time()}, in.uvarint()
+		death, flagged := Death{in.uint64(), in.uvarint(), in.time()}, in.uvarint()
+		cause := flagged &^ keptFlag
 		if death.Sequence == 0 || cause > uint64(Rejected) {
 			in.fail("death")
 		}
-		return loggedDeath{death, Cause(cause)}
+		return loggedDeath{death, Cause(cause), flagged&keptFlag != 0}
 	})
 	if t.live > 0 {
 		q.deaths = &t

@@ -33,6 +33,7 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 //	ClaimProducer, AppendClaimed                        identifies the client that claims a producer's name
 //	DeleteOwn                                           a count of messages
 //	Annotate                                            the message's id
+//	Discard                                             the index of a log entry
 type Op struct {
 	Kind   Kind
 	Queue  entry.QueueID // all kinds except enqueues and session ops
@@ -69,7 +70,7 @@ type Op struct {
 	kept    bool   // enqueues: an op KeptLetter precedes, so the source repeats a refused dead letter
 	settled uint64 // dead letters, tracked publishes: the sender is finished with all numbers up to this one
 
-	// Ranges holds the messages of all Settle ops, Requeue, Return, Drop, Die and EndDelays. In a Purge it holds the
+	// Ranges holds the messages of all Settle ops, Requeue, Return, Drop, Die, Keep and EndDelays. In a Purge it holds the
 	// ids to keep, and in a DeleteEmpty those that don't forbid the deletion.
 	Ranges      []entry.Range
 	UpTo        entry.MessageID   // Purge, Reserve, Carried; Copy: the message's id
@@ -383,7 +384,7 @@ func (b *Batch) readQueueOp(op *Op) {
 	r := &b.ops
 	op.Queue = entry.QueueID(r.Uint64())
 	switch op.Kind {
-	case Settle, SettleRelocated, SettleIfStored, Requeue, Drop, DeleteEmpty:
+	case Settle, SettleRelocated, SettleIfStored, Requeue, Drop, DeleteEmpty, Keep:
 		op.Ranges = b.readRanges()
 	case Create, Configure:
 		op.settings = r.Take(r.AtMost(maxSettings))
@@ -400,7 +401,7 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Number, op.annotations = r.Uvarint(), readAnnotations(r)
 	case BodySizes:
 		op.sizes = readBodySizes(r)
-	case DeleteOwn:
+	case DeleteOwn, Discard:
 		op.Number = r.Uvarint()
 	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate, Freeze:
 		op.Number = r.Uint64()

@@ -138,7 +138,7 @@ func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, 
 		Ref:         entry.Ref{Index: r.index(), Offset: r.offset, Size: r.size},
 		Deliveries:  r.deliveries(),
 		Acquired:    acquired,
-		Redelivered: acquired > 0 || d.redelivered(l, id, r),
+		Redelivered: acquired > 0 || d.redelivered(dq.state, l, id, r),
 		NoAck:       c.NoAck,
 		Annotations: dq.state.annotationsOf(id),
 	}
@@ -200,9 +200,10 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 }
 
 // redelivered reports whether a client may already have seen a message of the given priority level.
-func (d *Dispatcher) redelivered(l *dispatchLevel, id uint64, r record) bool {
+func (d *Dispatcher) redelivered(q *queueState, l *dispatchLevel, id uint64, r record) bool {
 	return r.deliveries() > 0 || // It was requeued.
-		id <= max(uint64(l.ids.RedeliverTo), l.redeliverUpTo) || // The log or this leader's recovery has marked it.
+		id <= uint64(l.ids.RedeliverTo) || // The log has marked it.
+		(id <= l.redeliverUpTo && q.orderKeyOf(id) == noKey) || // This leader's recovery has marked it.
 		r.index() <= d.lostUpTo // The log may have lost the record of its delivery.
 }
 

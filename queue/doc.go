@@ -253,8 +253,8 @@
 //	SettleRelocated      61 | queue(8) | ranges
 //	NoteConsumer         62 | queue(8)
 //	ForEachQueue         63 | an op 10 or 19
-//	SettleIfStored       64 | queue(8) | ranges
-//	Copy, Freeze and HandOver, 65 to 67: see move.go
+//	SettleIfStored       64 | queue(8) | ranges; Keep, 70, has the same fields
+//	Copy, Freeze and HandOver, 65 to 67: see move.go. Discard, 71: see damage.go
 //	Limited              68 | rule(1) | an op 1, 9, 16, 29 or 39; comes after Deduplicated
 //	BodySizes            69 | queue(8) | messages(v) | { id - previous id(v) | body's size(v) }…
 //
@@ -436,7 +436,7 @@
 //	section = names, for turns | names, for claims | skew(z) for each segment
 //
 // A third section (tag 10) holds the offset(v) of the latest op CutStream, if there was one. A fourth (tag 13)
-// holds a stream's jumps: count(v) | first offset(v)….
+// holds a stream's jumps: count(v) | (first offset(v) | next offset(v))….
 //
 // Each replica encodes the messages of a chunk itself, with package convert. All replicas must get the same bytes, so a
 // release must not change that package's output.
@@ -455,7 +455,7 @@
 //	             expirations(v) | { id - previous id(v) | when(8) }… |
 //	             body sizes(v) | { id - previous id(v) | body's size + 1(v) }… |
 //	             unacked messages(v) | their bytes(v) | capacity(v) |
-//	             departed(1) | deaths(v) | { id - previous id(v) | death | cause(v) }… | received |
+//	             departed(1) | deaths(v) | { id - previous id(v) | death | cause, plus 64 if kept(v) }… | received |
 //	             { tag(1) | section }… | 0, tags ascending
 //	section 4  = keys(v) | { id - previous id(v) | hash of the message's key(8) }…
 //	section 5  = received, for tracked publishes

@@ -43,7 +43,7 @@ func sampleOps() []byte {
 	}
 	ops = appendSampleMove(ops)
 	ops = AppendRemember(withKey(append(ops, through("x", 9, 1)...), "a", 1), &SeenKeys{1, "y", []SeenKey{{KeyHash{1}, time.Second}}}, 0)
-	ops = append(AppendDepart(AppendDie(ops, 1, Rejected, 7, 1, one(3)), 6, 99), letter(Death{7, 3, 1}, 1, 2, 3)...)
+	ops = append(AppendDepart(AppendKeep(AppendDie(ops, 1, Rejected, 7, 1, one(3)), 1, one(3)), 6, 99), letter(Death{7, 3, 1}, 1, 2, 3)...)
 	ops = AppendSettle(ops, 1, some)
 	ops = AppendRequeue(ops, 2, some)
 	ops = AppendDrop(ops, 2, some[1:])

@@ -16,9 +16,9 @@ package queue
 // a leader would have to send B nothing until A has received all earlier messages.
 //
 // Recovered marks each ready message that has a lower id than a delivered one. Requeued messages count as delivered. It
-// checks each priority separately, since a message of a higher priority may simply have been published later. It skips
-// queues that are ordered by key. There, messages with different keys may overtake each other anyway, and the unacked
-// messages of one key all go to one consumer.
+// checks each priority separately, since a message of a higher priority may simply have been published later. The mark
+// spares messages with an order key. Different keys may overtake each other anyway, and the unacked messages of one key
+// all go to one consumer.
 //
 // The cost is O(queues + unacked messages + messages below the high-water marks / 256), plus O(1)
 // for each message between the highest settled or unacked id and the high-water mark.
@@ -27,7 +27,7 @@ func (d *Dispatcher) Recovered() {
 	// leader in any order. The end of recovery makes those choices final: see single.go.
 	d.single.confirm(d.queues)
 	for id, s := range d.machine.queues.byID {
-		if s.messages.live == 0 || s.settings.GroupHeader != "" {
+		if s.messages.live == 0 {
 			continue
 		}
 		s.eachLevel(func(l *Level, base uint64) {

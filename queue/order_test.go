@@ -114,3 +114,18 @@ func BenchmarkHotKey(b *testing.B) {
 		s.d.Applied(&fx)
 	}
 }
+
+func TestOnlyALostDeliveryWithoutAKeyComesAsRedelivered(t *testing.T) {
+	s := sideWith(Settings{GroupHeader: "key"})
+	s.apply(1, appendKeyed(appendKeyed(appendKeyed(nil, nil), "a"), nil))
+	must(s.d.Attach(Consumer{ID: 1, Channel: 1, Queue: 1}))
+	s.dispatch()
+	s.changeLeader()
+	must(s.d.Attach(Consumer{ID: 2, Channel: 2, Queue: 1}))
+	s.d.RestoreUnacked(2, 2, 1, one(3))
+	s.d.Recovered()
+	given := s.dispatch()
+	if len(given) != 2 || !given[0].Redelivered || given[1].Redelivered {
+		t.Errorf("the deliveries after message 3 are %+v, want 1 as redelivered, and 2 as new", given)
+	}
+}

@@ -46,7 +46,7 @@ func (sw *streamWriter) applyPart(ordinal int, q *queueState, op *Op, fx *Effect
 	for c, rest := chunks.Chunk(nil), p.Chunks; len(rest) > 0; {
 		c, rest = chunks.Split(rest)
 		if c.IsJump() && q.settings.Revised {
-			jump(q, fx)
+			jump(q, c.Records(), fx)
 		} else {
 			sw.place(q, slices.Clone(c), fx) // Copy the chunk, because the caller of Apply keeps it.
 		}

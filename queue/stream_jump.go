@@ -14,7 +14,7 @@ func JumpStreams(m *Machine, queues []entry.QueueID) []chunks.Change {
 	var fx Effects
 	for _, id := range queues {
 		if q := m.queues.find(id); q != nil && q.stream != nil {
-			jump(q, &fx)
+			jump(q, chunks.JumpSize, &fx)
 		}
 	}
 	return fx.Streams
@@ -33,14 +33,14 @@ func (s *streamState) hasOnlyJumped() bool { return s.jumps != "" && s.jumps.Mes
 
 // jump leaves out a stream's next offsets. The jump's chunk joins the last segment, even if that is full, and has the
 // time of the chunk before it. So a jump neither makes retention remove a message, nor keeps one longer.
-func jump(q *queueState, fx *Effects) {
+func jump(q *queueState, size uint32, fx *Effects) {
 	s := q.stream
-	s.jumps = s.jumps.With(s.Next)
+	s.jumps = s.jumps.With(s.Next, s.Next+uint64(size))
 	if len(s.Segments) == 0 {
-		s.Next += chunks.JumpSize
+		s.Next += uint64(size)
 		return
 	}
-	addChunk(q, chunks.Jump(s.Next, s.newest()), s.Segments[len(s.Segments)-1], fx)
+	addChunk(q, chunks.Jump(s.Next, size, s.newest()), s.Segments[len(s.Segments)-1], fx)
 }
 
 // jumpsSection is the checkpoint section for a stream's jumps.
@@ -51,8 +51,8 @@ func (jumpsSection) tag() byte { return sectionStreamJumps }
 func (s jumpsSection) append(out *blockWriter, b []byte) []byte {
 	jumps := chunks.Jumps(s)
 	b = binary.AppendUvarint(out.flush(b), uint64(jumps.Len()))
-	for first := range jumps.All() {
-		b = binary.AppendUvarint(out.flush(b), first)
+	for first, next := range jumps.All() {
+		b = binary.AppendUvarint(binary.AppendUvarint(out.flush(b), first), next)
 	}
 	return b
 }
@@ -64,10 +64,10 @@ func restoreJumps(q *queueState, in *blockReader) {
 		return
 	}
 	for end := uint64(0); n > 0 && !in.failed(); n-- {
-		first := in.atMost(s.Next)
-		if first < end || first+chunks.JumpSize > s.Next {
+		first, next := in.atMost(s.Next), in.atMost(s.Next)
+		if first < end || next <= first {
 			in.fail("jump of a stream")
 		}
-		s.jumps, end = s.jumps.With(first), first+chunks.JumpSize
+		s.jumps, end = s.jumps.With(first, next), next
 	}
 }

@@ -26,6 +26,8 @@ type Tail struct {
 	returned map[entry.QueueID]bool
 	// setAside maps the ids that setAsideEarlier has made up to the ids of their queues.
 	setAside map[entry.QueueID]entry.QueueID
+	// appliesAcks is set by NewTailAfterLoss.
+	appliesAcks bool
 }
 
 // cutState describes the machine before the first entry of its tail.
@@ -109,14 +111,14 @@ func tailRuleOf(kind Kind) tailRule {
 		return tailStores
 	case Create, Adopt, TakeOver, HandOver:
 		return tailCreates
-	case Configure, Due, Remember, Sweep, NoteConsumer, WallClock, ClaimProducer, BeginTurn,
+	case Configure, Due, Discard, Remember, Sweep, NoteConsumer, WallClock, ClaimProducer, BeginTurn,
 		Seal, Unseal, InEpoch, Depart, Arrived, DelayedArrived, Copy, Freeze:
 		return tailApplies
 	case Settle, SettleIfStored, SettleRelocated, Drop, Die, Purge, EndDelays, Delete, DeleteEmpty, DeleteOwn,
 		Carried, Abandon, Vacate:
 		return tailKeeps
 	case Requeue, Return, Annotate, Reserve, AddRecipient, RemoveRecipient, MarkRedelivered, ReportUnacked,
-		StoreOffset, StoreInTurn, DeleteOffset, CutStream, Trim, BodySizes:
+		StoreOffset, StoreInTurn, DeleteOffset, CutStream, Trim, BodySizes, Keep:
 		return tailIgnores
 	}
 	return noRule
@@ -135,6 +137,9 @@ func (t *Tail) applyOp(ordinal int, op *Op, fx *Effects) error {
 		// keys must go.
 		if q := t.machine.queues.find(op.Queue); q != nil {
 			q.freeKeys(entry.Range{Last: math.MaxUint64})
+		}
+		if t.appliesAcks && op.Kind == Settle {
+			return t.machine.applyOp(ordinal, op, fx)
 		}
 	case tailIgnores:
 	case noRule:

@@ -197,6 +197,12 @@ type logWrite struct {
 // For each new entry, write also updates the Node's own picture of the log: the Ring, the sizes, the terms and the
 // landmarks.
 func (n *Node) write(m *raftpb.Message) error {
+	if n.hidden != nil && (len(m.GetEntries()) > 0 || !raft.IsEmptySnap(m.GetSnapshot())) {
+		n.hidden = nil
+		if err := n.config.KeepPromise(n.config.Promised); err != nil {
+			return err
+		}
+	}
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
 	}

@@ -394,3 +394,34 @@ func TestALeaderThatHasJustSteppedDownTransfersNothing(t *testing.T) {
 		}
 	}
 }
+
+// Regression: the promotion of a learner confirmed the entries that the only voter had committed alone.
+func TestANewVoterCountsOnlyForTheEntriesThatItHas(t *testing.T) {
+	c := newCluster(t, 1, Config{Copies: 3})
+	one := c[0]
+	config := one.config
+	config.ID = 2
+	c = append(c, newMember(config))
+	flush(t, one)
+	learn := &raftpb.ConfChange{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(2))}
+	testsupport.Must(t, one.node.ProposeConfChange(learn))
+	catchUp := func() {
+		for range 3 {
+			one.node.Tick()
+			c.exchange(t)
+		}
+	}
+	catchUp()
+	shared := one.node.Status().Last.Index
+	propose(t, one, "a")
+	c.exchange(t, 1)
+	testsupport.Must(t, one.node.ProposeConfChange(addVoter(2)))
+	c.exchange(t, 1)
+	if got := one.node.ConfirmedIndex(QuorumMajority); got != shared || one.node.VoterCount() != 2 {
+		t.Errorf("BROKEN PROMISE: %d voters confirm up to %d, want 2 voters and %d", one.node.VoterCount(), got, shared)
+	}
+	catchUp()
+	if got, last := one.node.ConfirmedIndex(QuorumMajority), one.node.Status().Last.Index; got != last {
+		t.Errorf("the entries up to %d are confirmed after the catch-up, want %d", got, last)
+	}
+}

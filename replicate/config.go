@@ -59,6 +59,14 @@ type Config struct {
 	// that position, the member does not lead and does not vote for a candidate whose log ends before that
 	// position.
 	Promised entry.Position
+	// Damaged is the index of the first entry after Applied that the log can't read, or 0: see hidden.go.
+	//
+	// REQUIRES, unless it is 0: the log's commit index is below it. The log's term is above each term in which this
+	// member has acknowledged entries, because a leader of such a term would never send them again.
+	Damaged uint64
+	// KeepPromise must store a position durably, as Promised for later starts. It is called once, before a leader
+	// overwrites the entries from Damaged on. It may be nil if Damaged is 0.
+	KeepPromise func(entry.Position) error
 	// Log keeps the group's entries and hard state.
 	Log Log
 	// Transport carries messages to the other members.

@@ -65,7 +65,7 @@ func (n *Node) ReplaysPromised() bool { return n.applied.Compare(n.config.Promis
 // breaksPromise reports whether a message must be dropped while LacksPromised is true. That applies
 // to a vote request from a candidate behind Config.Promised, because that candidate may lack entries that this
 // member has acknowledged. It also applies to a heartbeat whose commit index is beyond the log's end, which the
-// Node would take for proof of lost data.
+// Node would take for proof of lost data. A leader of an earlier term is left to raft, whose response makes it step down.
 func (n *Node) breaksPromise(m *raftpb.Message) bool {
 	if !n.LacksPromised() {
 		return false
@@ -74,7 +74,7 @@ func (n *Node) breaksPromise(m *raftpb.Message) bool {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		return entry.Position{Term: m.GetLogTerm(), Index: m.GetIndex()}.Compare(n.config.Promised) < 0
 	case raftpb.MsgHeartbeat:
-		return m.GetCommit() > n.storage.terms.last
+		return m.GetTerm() >= n.hardState.Term && m.GetCommit() > n.storage.terms.last
 	}
 	return false
 }

@@ -36,6 +36,7 @@ type Node struct {
 	raft    *raft.RawNode
 	storage *storage
 	ring    *Ring
+	hidden  *hiddenEnd // nil unless raft sees only a part of the log: see hidden.go
 
 	// started is set by the first Advance, in which a group's only member campaigns.
 	started bool
@@ -136,6 +137,7 @@ func New(config Config) (node *Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("replicate: read the terms of group %d: %w", config.Group, err)
 	}
+	hidden := hideEnd(&config, &known)
 	stored, _ := config.Log.HardState(config.Group)
 	state, err := initialState(stored, config.Applied, &known)
 	if err != nil {
@@ -145,6 +147,7 @@ func New(config Config) (node *Node, err error) {
 	n := &Node{
 		config: config,
 		ring:   ring,
+		hidden: hidden,
 		storage: &storage{
 			group: config.Group, log: config.Log, ring: ring,
 			terms: known, state: state, members: config.Members.clone(), feeder: config.Feeder,

@@ -88,6 +88,9 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 	majority := voters/2 + 1 // the disks that raft needs for a commit
 	commit := n.hardState.Commit
 	switch {
+	case n.role == Leader && needed == majority && voters > 1 && !n.MembersDurable():
+		// The former voters may have committed these entries on fewer disks, and a new voter may still lack them.
+		return min(n.Match(needed), commit)
 	case q == QuorumMajority && needed == majority: // A mirror knows the commit index too.
 		return commit
 	case n.role != Leader:

@@ -23,7 +23,7 @@ import (
 
 // withoutBroker lists the commands that use no running broker unless their command line names one, or their data
 // directories lack a record. Every other command must follow the rule of package brokerurl.
-var withoutBroker = []string{"serve", "cluster", "recover", "salvage", "translate", "log", "version", "completion", "bench"}
+var withoutBroker = []string{"serve", "cluster", "salvage", "translate", "log", "version", "completion", "bench"}
 
 // brokerCommands returns a valid command line for each command that uses a broker.
 func brokerCommands(t *testing.T) map[string][]string {

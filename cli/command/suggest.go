@@ -112,7 +112,7 @@ func usageOf(f cli.Flag) string {
 var flagWordsOf = map[string]string{
 	"output": "body raw json offsets", "ack-quorum": "majority all leader", "tags": "administrator monitoring management",
 	"fsync": "always interval never", "log-level": "debug info warn error", "log-format": "text json",
-	"apply-to": "queues exchanges all classic_queues quorum_queues",
+	"apply-to": "queues exchanges all classic_queues quorum_queues streams",
 }
 
 // placeholder matches the name of the value in a flag's usage text, such as `QUEUE`.

@@ -209,8 +209,8 @@ func TestAFrozenNATSServerIsLeftAlthoughTheSocketsAreFull(t *testing.T) {
 	c.expectTraffic(t)
 }
 
+// The test runs alone. Other tests' floods can stall this process for seconds, and a broker rightly leaves a silent server.
 func TestNoBrokerChangesItsNATSServerForAPeerThatIsDown(t *testing.T) {
-	t.Parallel()
 	n := newNATSCluster(t, false)
 	c := n.place(0, 1, 2)
 	connections := func() (total uint64) {

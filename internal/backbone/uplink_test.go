@@ -17,10 +17,11 @@ func greetingLate(t *testing.T, s *server.Server, delay time.Duration) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testsupport.Must(t, err)
 	t.Cleanup(func() { listener.Close() })
+	address := s.Addr().String() // A server that has stopped has none, and a connection may be held beyond that.
 	forward := func(client net.Conn) {
 		defer client.Close()
 		<-time.After(delay)
-		upstream, err := net.Dial("tcp", s.Addr().String())
+		upstream, err := net.Dial("tcp", address)
 		if err != nil {
 			return
 		}

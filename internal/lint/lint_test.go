@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -36,9 +37,19 @@ func (s source) position(node ast.Node) string {
 	return s.path + ":" + itoa(s.fileset.Position(node.Pos()).Line)
 }
 
-// sources parses every Go file of the repository.
+// sources returns every Go file of the repository. All tests share the result, so none may change it.
 func sources(t *testing.T) []source {
 	t.Helper()
+	all, err := parseAllOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+var parseAllOnce = sync.OnceValues(parseAll)
+
+func parseAll() ([]source, error) {
 	var all []source
 	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
@@ -57,10 +68,7 @@ func sources(t *testing.T) []source {
 		all = append(all, s)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return all
+	return all, err
 }
 
 // fileset is shared, because the type checker needs distinct positions for the files of a package.

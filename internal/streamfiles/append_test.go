@@ -116,7 +116,7 @@ func TestApplyWaitsOnlyUntilThereIsRoom(t *testing.T) {
 			large.Chunk = slices.Grow(large.Chunk, maxPending)
 			b.submit(small, large)
 			b.mu.Lock()
-			b.enqueue(func() error { return b.writeAt(b.file(0, segmentSuffix), nil, 0) }) // This keeps the writer busy.
+			b.enqueue(func() error { return b.appendAt(b.file(0, segmentSuffix), nil, 0) }) // This keeps the writer busy.
 			b.mu.Unlock()
 			var applied atomic.Bool
 			go func() {

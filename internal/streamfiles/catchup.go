@@ -114,6 +114,7 @@ func (c *Copy) setAwaited(streams Streams) {
 // is equal too.
 func (c *Copy) dropExpired(later Streams) error {
 	c.mu.Lock()
+	c.mu.parked.keepOnly(later)
 	for q, s := range c.mu.streams {
 		s.Segments = slices.DeleteFunc(s.Segments, func(g chunks.Segment) bool {
 			kept, there := segmentOf(later, segmentKey{q, g.First})
@@ -152,7 +153,7 @@ func (c *Copy) resume(streams Streams, t target) error {
 	return c.dir.walk(c.dir.root, func(path string) {
 		if filepath.Ext(path) == segmentSuffix || filepath.Ext(path) == indexSuffix {
 			// This adds the file and its directories to the next Sync.
-			c.noteUnsynced(path, true)
+			c.unsynced.noteNew(path)
 		}
 	})
 }

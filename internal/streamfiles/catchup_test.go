@@ -23,8 +23,8 @@ import (
 func (b *broker) catchUp(checkpoint state) {
 	b.t.Helper()
 	testsupport.Must(b.t, b.CatchUp(checkpoint.lists(), checkpoint.index))
-	if len(b.mu.unsynced) > 0 {
-		b.t.Errorf("CatchUp has not synced %v, although the checkpoint will rely on them", b.mu.unsynced)
+	if unsynced := b.unsynced.mu.files; len(unsynced) > 0 {
+		b.t.Errorf("CatchUp has not synced %v, although the checkpoint will rely on them", unsynced)
 	}
 	b.list, b.index = checkpoint.list(), checkpoint.index
 	b.Reset(checkpoint.lists(), checkpoint.index)
@@ -222,6 +222,7 @@ func TestChunksFromBeforeARestartAreSyncedToo(t *testing.T) {
 			disk := memdisk.New(seed)
 			b := onDisk(t, disk)
 			b.interrupt(newBroker(t, 2*segmentSlots+1))
+			b.kill(disk)
 			b.open(state{})
 			finishes[name](b)
 			want := b.contents(disk)

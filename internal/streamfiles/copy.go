@@ -1,6 +1,7 @@
 package streamfiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
@@ -43,7 +45,15 @@ type Config struct {
 	// replica has not answered. It returns ErrNoProbes if the cluster's format level is too low for probes. Then, or
 	// if Probe is nil, a missing chunk stays an error and never becomes a gap.
 	Probe func(ctx context.Context, g entry.GroupID, p chunks.Probe) ([]chunks.Finding, error)
-	// OnFailure is called once, if a write or a sync fails. Such a failure is final.
+	// Replay passes the changes of the log's entries after the group's checkpoint to the callback again, up to an index
+	// or the callback's first error. If it is nil, all chunks that wait for room stay in memory.
+	Replay func(upto uint64, each func(chunks.Change) error) error
+	// MayMark reports whether the group's directory may get a mark (mark.go), which an older release would remove. Nil
+	// means never.
+	MayMark func() bool
+	// OpenFiles is shared by the groups of a broker. Nil gives this group a small bound of its own.
+	OpenFiles *OpenFiles
+	// OnFailure is called once, if a write or a sync fails. Such a failure is final. For a full disk, see no_room.go.
 	OnFailure func(error)
 	// OnDamage is called when a repair finds a damaged segment, or a read finds a damaged index. It may be nil.
 	OnDamage func()
@@ -55,10 +65,16 @@ type Copy struct {
 	config    Config
 	dir       *directory
 	reader    *segmentReader
+	unsynced  *unsynced
 	context   context.Context
 	cancel    context.CancelFunc
 	repairing chan struct{}  // a lock that holds an element during a repair or a catch-up
 	syncing   longlock.Mutex // held during Sync, so that none returns while another still syncs its files
+	sums      sums
+
+	isMarked atomic.Bool
+	marking  longlock.Mutex // guards newMark
+	newMark  string
 
 	mu struct {
 		sync.Mutex
@@ -76,7 +92,7 @@ type Copy struct {
 		jobs         []func() error
 		queued, done uint64
 		pending      int                 // bytes of the chunks in the unfinished jobs
-		unsynced     map[string]bool     // the paths for the next Sync; the value is true for a directory
+		parked       parked              // the appends that wait for room
 		suspects     map[segmentKey]uint // the segments to repair, and how many runs of repairSuspects each has waited
 		timer        *time.Timer         // runs repairSuspects; nil if it is not set
 		scrub        *time.Timer         // runs Copy.scrub, the periodic check of segments; nil if it is not set
@@ -111,10 +127,10 @@ func OpenAlone(config Config, streams Streams, index uint64) (*Copy, error) {
 func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, error) {
 	config.Files = files.OrOS(config.Files)
 	dir := newDirectory(config)
-	c := &Copy{config: config, dir: dir, reader: newSegmentReader(dir), repairing: make(chan struct{}, 1)}
+	c := &Copy{config: config, dir: dir, reader: newSegmentReader(dir), unsynced: newUnsynced(config), repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
 	c.progress.L = &c.mu
-	c.mu.waiting, c.mu.unsynced, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[string]bool), make(map[segmentKey]uint)
+	c.mu.waiting, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[segmentKey]uint)
 	c.mu.joinable = make(map[entry.QueueID]*appendJob)
 	c.mu.gaps = make(map[segmentKey][]chunks.Gap)
 	c.mu.index = index
@@ -135,15 +151,15 @@ func (c *Copy) loadFiles(streams Streams, index uint64) error {
 	return c.reset(streams)
 }
 
-// Close waits for the pending writes, and ends all reads and repairs. Sync still works afterwards.
+// Close syncs the pending writes, and ends all reads and repairs. Sync still works afterwards.
 func (c *Copy) Close() {
 	c.cancel()
 	c.repairing <- struct{}{} // Wait for a running repair.
 	<-c.repairing
-	_ = c.Flush() // OnFailure has got the error.
+	_ = c.Sync() // OnFailure has got a final error, and the log has the chunks that have found no room.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, timer := range [...]*time.Timer{c.mu.timer, c.mu.scrub} {
+	for _, timer := range [...]*time.Timer{c.mu.timer, c.mu.scrub, c.mu.parked.timer} {
 		if timer != nil {
 			timer.Stop()
 		}
@@ -233,14 +249,17 @@ func (c *Copy) fail(err error) error {
 	return err
 }
 
-// Flush waits until all earlier changes can be read.
+// Flush waits until all earlier changes can be read. Any error but ErrNoRoom is final.
 func (c *Copy) Flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.mu.parked.err() != nil {
+		c.addJob(c.retryParked)
+	}
 	for until := c.mu.queued; c.mu.done < until; {
 		c.progress.Wait()
 	}
-	return c.mu.err
+	return cmp.Or(c.mu.err, c.mu.parked.err())
 }
 
 // stream returns a stream's list, which it adds if necessary. REQUIRES: mu held.
@@ -286,6 +305,7 @@ func (c *Copy) removeOldest(key segmentKey) {
 	if listed && c.mu.err == nil {
 		s.Segments = s.Segments[1:]
 	}
+	c.mu.parked.drop(key.queue, func(job *appendJob) bool { return job.segment.First == key.first })
 	c.mu.Unlock()
 	c.removeSegment(key)
 }
@@ -293,9 +313,10 @@ func (c *Copy) removeOldest(key segmentKey) {
 func (c *Copy) delete(q entry.QueueID) {
 	c.mu.Lock()
 	delete(c.mu.streams, q)
+	c.mu.parked.drop(q, func(*appendJob) bool { return true })
 	c.wake(q)
 	c.mu.Unlock()
-	c.dir.remove(c.dir.streamDirectory(q))
+	c.remove(c.dir.streamDirectory(q))
 	c.forgetGaps(func(key segmentKey) bool { return key.queue == q })
 }
 
@@ -330,6 +351,7 @@ func (c *Copy) setLists(streams Streams) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.streams, c.mu.awaited = streams, nil
+	c.mu.parked.keepOnly(nil) // The catch-up has fetched those chunks.
 	c.scrubLater()
 	for q := range c.mu.waiting {
 		c.wake(q)

@@ -157,6 +157,9 @@ func (b *broker) file(first uint64, suffix string) string {
 func (b *broker) files() (all string) {
 	paths, _ := filepath.Glob(filepath.Join(b.data, "streams", "1", "*", "*"))
 	for _, path := range paths {
+		if filepath.Ext(path) == sumsSuffix { // Replicas have different sums.
+			continue
+		}
 		content, _ := os.ReadFile(path)
 		all += fmt.Sprintf("%s %x\n", filepath.ToSlash(path[len(b.data):]), content)
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -80,16 +80,20 @@ func (d *directory) truncateSegment(key segmentKey, g chunks.Segment) error {
 	return nil
 }
 
-// walk visits all files and directories below a directory. The visit may remove them.
+// walk visits all files and directories below a directory, but no mark, and none of a volume's own. The visit may
+// remove them.
 func (d *directory) walk(parent string, visit func(path string)) error {
 	found, err := d.files.ReadDir(parent)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if ignoreMissing(err) != nil {
 		return err
 	}
 	for _, f := range found {
+		if f.Name() == files.LostAndFound || isMark(f) {
+			continue
+		}
 		path := filepath.Join(parent, f.Name())
 		visit(path)
-		if !f.IsDir() {
+		if !f.IsDir() && !d.isStreamDirectory(path) {
 			continue
 		}
 		if err := d.walk(path, visit); err != nil {
@@ -99,23 +103,56 @@ func (d *directory) walk(parent string, visit func(path string)) error {
 	return nil
 }
 
-// remove deletes a file or a directory. It only warns of a failure, because the next Open tries again.
-func (d *directory) remove(path string) {
-	if err := files.RemoveAll(d.files, path); err != nil {
-		d.logger.Warn("can't delete a stream's old file", "err", err)
+// isStreamDirectory reports whether a path is a stream's directory, or a link to one. No other link is followed.
+func (d *directory) isStreamDirectory(path string) bool {
+	q, err := strconv.ParseUint(filepath.Base(path), 16, 64)
+	if err != nil || path != d.streamDirectory(entry.QueueID(q)) {
+		return false
 	}
+	info, err := d.files.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// remove deletes a file or a directory. It also empties a volume that is mounted or linked at a stream's directory.
+func (d *directory) remove(path string) error {
+	if !d.isStreamDirectory(path) {
+		return files.RemoveAll(d.files, path)
+	}
+	if err := d.empty(path); err != nil {
+		return err
+	}
+	if err := d.files.Remove(path); !files.IsInUse(err) {
+		return ignoreMissing(err)
+	}
+	return nil
+}
+
+func (d *directory) empty(parent string) error {
+	found, err := d.files.ReadDir(parent)
+	err = ignoreMissing(err)
+	for _, f := range found {
+		if f.Name() != files.LostAndFound {
+			err = errors.Join(err, d.remove(filepath.Join(parent, f.Name())))
+		}
+	}
+	return err
+}
+
+// RemoveGroup deletes the files of a group's streams, which must not be open. If a volume is mounted or linked at the
+// group's directory, it stays there for the next replica.
+func RemoveGroup(config Config) error {
+	if err := ForgetMark(config); err != nil {
+		return err
+	}
+	d := newDirectory(config)
+	if err := d.empty(d.root); err != nil {
+		return err
+	}
+	return files.RemoveUnlessVolume(d.files, d.root)
 }
 
 // hasGapFile reports whether a segment had a gap when it was last checked, perhaps before a restart.
 func (d *directory) hasGapFile(key segmentKey) bool {
 	_, err := d.files.Stat(d.path(key) + gapSuffix)
 	return err == nil
-}
-
-func (d *directory) syncFile(path string) error {
-	f, err := d.files.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -28,7 +29,7 @@ const (
 )
 
 // suffixes lists the files that a segment can have.
-var suffixes = [...]string{gapSuffix, segmentSuffix, indexSuffix}
+var suffixes = [...]string{gapSuffix, segmentSuffix, indexSuffix, sumsSuffix}
 
 // segmentKey names a segment by its stream and its first offset.
 type segmentKey struct {
@@ -78,72 +79,103 @@ func isIntact(r [recordSize]byte) bool {
 	return crc32.ChecksumIEEE(r[:20]) == binary.BigEndian.Uint32(r[20:])
 }
 
-// write writes a run's records to the index, and also its chunks to the segment if withChunks is set.
+// write writes a repaired run's records to the index, and also its chunks to the segment if withChunks is set.
 func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
 	path := c.dir.path(segmentKey{q, run.Segment})
 	if withChunks {
 		if err := c.writeAt(path+segmentSuffix, run.Data, run.Position); err != nil {
 			return err
 		}
+		c.sums.add(segmentKey{q, run.Segment}, run)
 	}
 	return c.writeAt(path+indexSuffix, appendRecords(nil, run), run.Slot*recordSize)
 }
 
+// writeAt writes for a repair or a catch-up. No message waits for that, so a file that can't stay open is synced at
+// once. The writer must not call it, because Sync waits for the writer.
 func (c *Copy) writeAt(path string, b []byte, position uint64) error {
-	f, err := c.config.Files.OpenFile(path, os.O_WRONLY, 0)
-	created := errors.Is(err, fs.ErrNotExist)
-	if created {
-		if err = c.config.Files.MkdirAll(filepath.Dir(path), 0o700); err == nil {
-			f, err = c.config.Files.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
-		}
-	}
+	f, err := c.openAndWrite(path, b, position)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(b, int64(position))
+	if hasWitness, err := c.unsynced.watch(f); hasWitness {
+		return c.fail(err)
+	}
+	c.syncing.Lock() // This fsync may take the error of an append, and no Sync may succeed before that is recorded.
+	defer c.syncing.Unlock()
+	return c.fail(errors.Join(f.Sync(), f.Close()))
+}
+
+// appendAt writes new chunks, or their records. It never syncs.
+func (c *Copy) appendAt(path string, b []byte, position uint64) error {
+	f, err := c.openAndWrite(path, b, position)
+	if err != nil {
+		return err
+	}
+	if hasWitness, err := c.unsynced.watch(f); hasWitness {
+		return err
+	}
+	c.unsynced.noteAppend(path, b, int64(position))
+	return f.Close()
+}
+
+// openAndWrite writes to a file, which it creates if necessary, and returns the open file. Its error may be ErrNoRoom.
+func (c *Copy) openAndWrite(path string, b []byte, position uint64) (files.File, error) {
+	if err := c.mark(); err != nil {
+		return nil, err
+	}
+	f, err := c.config.Files.OpenFile(path, os.O_WRONLY, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = c.create(path)
+	}
+	if err != nil {
+		return nil, markNoRoom(err)
+	}
+	if _, err := f.WriteAt(b, int64(position)); err != nil {
+		return nil, cmp.Or(c.fail(f.Close()), markNoRoom(err))
+	}
 	// If the write has completed any pieces of writeBackBytes, start sending them to the disk.
 	if from, to := position/writeBackBytes, (position+uint64(len(b)))/writeBackBytes; to > from {
 		f.StartWriteBack(int64(from*writeBackBytes), int64(to*writeBackBytes))
 	}
-	c.noteUnsynced(path, created)
-	return errors.Join(err, f.Close())
+	return f, nil
 }
 
-// noteUnsynced notes a file of a stream for the next Sync. A newly created file also needs a sync of its directories.
-func (c *Copy) noteUnsynced(path string, created bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.unsynced[path] = false // The value says whether the path is a directory.
-	if !created {
-		return
+func (c *Copy) create(path string) (files.File, error) {
+	c.unsynced.forget(path) // Somebody else may have removed a file of that name.
+	if err := c.config.Files.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return nil, err
 	}
-	for range 4 { // The file lies in DATA/streams/GROUP/QUEUE.
-		path = filepath.Dir(path)
-		c.mu.unsynced[path] = true
+	f, err := c.config.Files.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err == nil {
+		c.unsynced.noteNew(path)
 	}
+	return f, err
 }
 
 // Sync makes all earlier changes durable. It costs two fsyncs for each segment that has changed since the last call.
+// Any error but ErrNoRoom is final.
 func (c *Copy) Sync() error {
 	c.syncing.Lock()
 	defer c.syncing.Unlock()
-	if err := c.Flush(); err != nil {
-		return err
-	}
+	unwritten := c.Flush()
+	c.markIfUsed()
+	return cmp.Or(c.syncWritten(), unwritten)
+}
+
+// syncWritten is like Sync, but doesn't wait for the writer. REQUIRES: syncing held.
+func (c *Copy) syncWritten() error {
 	c.mu.Lock()
-	unsynced := c.mu.unsynced
-	c.mu.unsynced = make(map[string]bool)
+	earlier := c.mu.err
 	c.mu.Unlock()
-	for path, isDirectory := range unsynced {
-		sync := c.dir.syncFile
-		if isDirectory {
-			sync = c.config.Files.SyncDirectory
-		}
-		if err := sync(path); err != nil && !errors.Is(err, fs.ErrNotExist) { // Retention may have removed the file.
-			return c.fail(err)
-		}
+	err := c.unsynced.sync(earlier)
+	if earlier != nil {
+		return earlier
 	}
-	return nil
+	if err == nil {
+		c.sums.save(c.dir)
+	}
+	return c.fail(err)
 }
 
 // Bytes returns the size of all segments and indexes. It costs O(segments).
@@ -173,14 +205,22 @@ func (c *Copy) removeAllBut(streams Streams) error {
 	c.forgetGaps(func(key segmentKey) bool { return !wanted[c.dir.path(key)+gapSuffix] })
 	return c.dir.walk(c.dir.root, func(path string) {
 		if !wanted[path] {
-			c.dir.remove(path)
+			c.remove(path)
 		}
 	})
 }
 
 func (c *Copy) removeSegment(key segmentKey) {
 	for _, suffix := range suffixes {
-		c.dir.remove(c.dir.path(key) + suffix)
+		c.remove(c.dir.path(key) + suffix)
 	}
 	c.forgetGaps(func(other segmentKey) bool { return other == key })
+}
+
+// remove deletes a file or a directory. It only warns of a failure, because the next Open tries again.
+func (c *Copy) remove(path string) {
+	c.unsynced.forget(path) // An open file would keep its space.
+	if err := c.dir.remove(path); err != nil {
+		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
+	}
 }

@@ -67,6 +67,28 @@ func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
 	return chunks.Gap{}, false
 }
 
+// ReadBeyondLoss is like Read. But a reader's query, which has the flag Retained, passes over a known gap once all
+// replicas have answered that they lack its chunks. The run then begins after the gap, as it does after retention.
+func (c *Copy) ReadBeyondLoss(ctx context.Context, q chunks.Query, buffer []byte) (chunks.Run, error) {
+	for {
+		run, err := c.Read(q, buffer)
+		d, isDamage := errors.AsType[*Damage](err)
+		if !isDamage || !q.Retained {
+			return run, err
+		}
+		gap, known := c.GapOf(d)
+		if !known {
+			return run, err
+		}
+		g, _ := c.listed(d.segment)
+		found, failure := c.search(ctx, d.segment, g, gap.From, true)
+		if failure != nil || len(found.Data) > 0 || found.Gap.To.Offset <= q.Offset {
+			return run, err
+		}
+		q.Offset, q.Hint = found.Gap.To.Offset, found.Gap.To.Place
+	}
+}
+
 // gapsOf returns a segment's known gaps. The caller must not change them.
 func (c *Copy) gapsOf(key segmentKey) []chunks.Gap {
 	c.mu.Lock()

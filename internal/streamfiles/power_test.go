@@ -2,6 +2,7 @@ package streamfiles
 
 import (
 	"bytes"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -16,8 +17,19 @@ import (
 func onDisk(t *testing.T, disk *memdisk.Disk) *broker {
 	b := &broker{t: t, data: "/", disk: disk.Mount(), began: 100}
 	b.open(state{})
-	t.Cleanup(func() { testsupport.Must(t, b.failure) })
+	t.Cleanup(func() {
+		if !errors.Is(b.failure, memdisk.ErrDetached) { // Close can't sync after a loss of power.
+			testsupport.Must(t, b.failure)
+		}
+	})
 	return b
+}
+
+// kill ends the process, which syncs nothing more. The next one must call open.
+func (b *broker) kill(disk *memdisk.Disk) {
+	b.disk.(*memdisk.Mount).Detach()
+	b.Close()
+	b.disk, b.failure = disk.Mount(), nil
 }
 
 // contents returns the bytes of the stream's files, by their paths.

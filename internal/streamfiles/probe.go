@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
@@ -82,11 +83,12 @@ func (s *segmentReader) narrow(key segmentKey, rest chunks.Gap) (chunks.Gap, err
 		return chunks.Gap{}, err
 	}
 	defer f.Close()
-	if gap, known := gapByHeader(f, rest); known {
+	segment := &baddisk.Reader{File: f}
+	if gap, known := gapByHeader(segment, rest); known {
 		return gap, nil
 	}
-	gap := s.gapByIndex(key, f, rest)
-	if err := checkEmpty(f, gap); err != nil {
+	gap := s.gapByIndex(key, segment, rest)
+	if err := checkEmpty(segment, gap); err != nil {
 		return chunks.Gap{}, fmt.Errorf("%s after byte %d: %w", path, rest.From.Position, err)
 	}
 	return gap, nil

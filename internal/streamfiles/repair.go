@@ -207,9 +207,9 @@ func (c *Copy) endRepair(key segmentKey, damage error) error {
 		return fmt.Errorf("%s: %w", c.dir.path(key)+segmentSuffix, errGap)
 	}
 	if damage != nil {
-		c.config.Logger.Warn("repaired a stream's file from another replica", "damage", damage)
+		c.config.Logger.Warn("repaired a stream's file: check the disk", "damage", damage)
 	}
-	c.dir.remove(c.dir.path(key) + gapSuffix)
+	c.remove(c.dir.path(key) + gapSuffix)
 	return nil
 }
 
@@ -261,17 +261,21 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 	return nil
 }
 
-// obtain gets the chunks at a query's hint from another replica, or finds the gap that begins there.
+// obtain gets the chunks at a query's hint from another replica, or corrects them, or finds the gap that begins there.
 func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, why purpose) (chunks.Finding, error) {
 	run, failure := c.config.Fetch(ctx, c.config.Group, q, why.index)
 	if failure == nil || errors.Is(failure, ErrGone) {
 		return chunks.Finding{Data: run.Data}, failure
 	}
+	at := chunks.Edge{Place: q.Hint, Offset: q.Offset}
+	if corrected := c.correct(key, g, at); corrected != nil {
+		return chunks.Finding{Data: corrected}, nil
+	}
 	// The fetch has failed, so probe all replicas. If the segment has meanwhile left this replica's lists, it was
 	// removed on purpose, and its missing chunks are no gap. A catch-up can't use that check, because it also fills
 	// new segments, which are not in the lists yet.
 	catchesUp := why.index > 0
-	found, err := c.search(ctx, key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset}, why.needsAll)
+	found, err := c.search(ctx, key, g, at, why.needsAll)
 	if _, there := c.listed(key); !there && !catchesUp {
 		return chunks.Finding{}, ErrGone
 	}

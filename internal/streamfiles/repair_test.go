@@ -10,12 +10,14 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 )
 
+// flip changes two bits, which no sum can correct.
 func (b *broker) flip(path string, position int) {
 	content, err := os.ReadFile(path)
 	testsupport.Must(b.t, err)
-	content[position] ^= 16
+	content[position] ^= 17
 	testsupport.Must(b.t, os.WriteFile(path, content, 0o600))
 }
 
@@ -125,4 +127,23 @@ func TestDamageThatNobodyReadsIsRepairedWithinAWeek(t *testing.T) {
 			b.open(b.checkpoint())
 		}
 	})
+}
+
+func TestARepairCorrectsAFlippedBitInEachByte(t *testing.T) {
+	for _, isSynced := range []bool{false, true} {
+		disk := memdisk.New(1)
+		b := onDisk(t, disk)
+		b.add(segmentSlots)
+		if isSynced {
+			b.open(b.checkpoint())
+		}
+		for at := range segmentSlots * chunkBytes {
+			testsupport.Must(t, disk.Damage(b.file(0, segmentSuffix), func(content []byte) []byte {
+				content[at] ^= 1 << (at % 8)
+				return content
+			}))
+			testsupport.Must(t, b.Repair(t.Context(), b.damageAt(uint64(at/chunkBytes*2))))
+			b.expectRun(chunks.Query{MaxBytes: 1000}, 0, 2, 4)
+		}
+	}
 }

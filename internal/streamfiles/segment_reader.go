@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
@@ -116,7 +117,8 @@ func (s *segmentReader) readChunks(path string, position, remaining uint64, maxB
 	readUpTo := func(data []byte, size int) ([]byte, error) {
 		size = int(min(uint64(size), remaining))
 		data = slices.Grow(data, size-len(data))
-		n, err := f.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
+		in := baddisk.Reader{File: f} // An unreadable sector fails the checksum of its own chunk, and spares the others.
+		n, err := in.ReadAt(data[len(data):size], int64(position)+int64(len(data)))
 		if errors.Is(err, io.EOF) {
 			err = nil
 		}

@@ -13,21 +13,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/loginconf"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
 // maxName is the length of the longest user name, in bytes.
 const maxName = 255
 
-var (
-	errLoopback = errors.New("the user guest may log in only from a loopback address")
-	errNoTokens = errors.New("the chain of backends lacks oauth2, so tokens are not accepted")
-)
+var errNoTokens = errors.New("the chain of backends lacks oauth2, so tokens are not accepted")
 
 // Credentials are what a client shows at its login.
 type Credentials struct {
@@ -65,8 +59,8 @@ type Checker struct {
 	Log      *slog.Logger
 	Replica  Replica // nil if the topology is always current
 
-	remoteGuest atomic.Bool // see AdmitRemoteGuest
-	attempts    attempts
+	guestReach atomic.Int32 // a Reach; see WidenGuest
+	attempts   attempts
 	throttle
 }
 
@@ -295,29 +289,4 @@ func plainName(id *Identity) string {
 		return strings.ToLower(strings.TrimSpace(id.Name))
 	}
 	return id.Name
-}
-
-// Admit returns nil if the user may connect from remote.
-func (c *Checker) Admit(user string, remote net.Addr) error {
-	if user == users.Guest && !c.remoteGuest.Load() && !peers.IsLoopback(remote) {
-		return errLoopback
-	}
-	return nil
-}
-
-// AdmitRemoteGuest lets guest log in at this broker from any address, and logs a warning.
-func (c *Checker) AdmitRemoteGuest() {
-	c.remoteGuest.Store(true)
-	var exists, known bool
-	c.Topology(func(t *topology.State) {
-		exists, known = t.Users().Named(users.Guest) != nil, t.Users().GuestHasDefaultPassword()
-	})
-	switch {
-	case known:
-		c.Log.Warn("guest can log in from other hosts, with the well-known password: create another administrator, and delete guest")
-	case exists:
-		c.Log.Warn("guest can log in from other hosts")
-	default:
-		c.Log.Warn("guest can log in from other hosts if that user is created")
-	}
 }

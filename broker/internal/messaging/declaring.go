@@ -22,6 +22,11 @@ func (d declaringChannel) ReleaseCancels() { d.ch.conn.consumers.releaseCancels(
 
 func (d declaringChannel) AwaitWritten() { d.ch.conn.awaitWritten() }
 
+func (d declaringChannel) EnteredHistory() <-chan struct{} {
+	d.ch.conn.submitter.flush()
+	return d.ch.conn.submitter.entered
+}
+
 func (d declaringChannel) WillDeclareExclusive() { d.ch.conn.exclusive.willDeclare() }
 
 func (d declaringChannel) BoundSubscription(q *topology.Queue) { d.ch.conn.boundSubscription(q) }

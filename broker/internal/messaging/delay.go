@@ -2,7 +2,6 @@ package messaging
 
 import (
 	"context"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -12,7 +11,7 @@ import (
 // noteDelay tells the router whether the arriving publish has a delay, because that may change its route.
 func (p *Publisher) noteDelay(properties amqp.RawProperties) {
 	in := &p.incoming
-	delay, _ := queueargs.ParseDelay(properties, time.Now())
+	delay, _ := queueargs.ParseDelay(properties, p.parts.broker.clock.Date())
 	in.IsDelayed = delay.For > 0 && !p.parts.bridge
 	in.IsMandatory = in.mandatory
 }
@@ -37,7 +36,7 @@ func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties 
 		return properties
 	}
 	var header int64 // the value of x-delay
-	in.Options.Delay, header = queueargs.ParseDelay(properties, time.Now())
+	in.Options.Delay, header = queueargs.ParseDelay(properties, p.parts.broker.clock.Date())
 	// The flag Dated selects an op with which messages that ask for the same due time keep their order, even if their
 	// queue is relocated or restored.
 	in.Options.Delay.Dated = true

@@ -61,6 +61,36 @@
 //	transactions                  tx.go
 //	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go; package streams
 //
+// # Adding a protocol
+//
+// A protocol is a codec in internal/wire and a server in broker/internal/protocol. Package stompserver has a whole
+// reader, and package mqttserver shows a protocol with replicated state. Package broker says how to add the listeners.
+//
+//	to                                            use
+//	serve a socket, and check the login           transport.Protocol, transport.Socket, login.SASL
+//	read over TCP or WebSocket                    transport.Conn, if no handshake closes the connection
+//	give up a handshake after Service.Connect     Connection.Withdraw
+//	promise that all earlier input is stored      Connection.AwaitStored and TakeRefused
+//	answer each publish after its confirm         transport.Unconfirmed
+//	give credit apart from settling               Puller and Channel.SetCredit
+//	number frames in the order of the output      Connection.SendInOrder
+//	report a request's error                      Connection.Flush and Explain, and then Fail
+//	send heartbeats, and detect a silent client   transport.Heartbeat
+//	close in its own way                          transport.Ending, Connection.End
+//
+// A connection needs at least one channel, and channels follow the rules of AMQP 0-9-1:
+//
+//   - A publish is stored only when Sink.AppendAck says so, which needs Channel.EnableConfirms. Confirms can come out
+//     of order, and one can cover several publishes.
+//   - A publish that reaches no queue is confirmed too. If it is mandatory, Sink.AppendReturn comes first.
+//   - A channel has confirms or transactions, never both.
+//   - A cumulative ack covers all consumers of a channel. For cumulative acks per subscription, give each
+//     subscription a channel.
+//   - Cancelling a consumer keeps its unacked messages. Closing the channel requeues them, and only those that
+//     Sink.AppendDelivery has seen count as failed.
+//
+// The new protocol also needs a troupe in package simulation, and a column in the table of package limits.
+//
 // # The parts of a connection
 //
 // A Connection (connection.go) passes the protocol's calls on to its parts, and orders the steps that need several.

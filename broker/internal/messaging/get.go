@@ -45,3 +45,23 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 	}
 	return declare.OrNoSuchQueue(reply.Err, q)
 }
+
+// getNext answers a Get with the queue's next message, because the first one is gone. An empty answer would tell the
+// client that the queue has no more.
+func (w *writer) getNext(first *consumer) {
+	answered := make(chan gateway.GetReply, 1)
+	var reply gateway.GetReply
+	w.slot.ReleaseDuring(func() {
+		first.channelQueue.buffer.group.Get(first.queue.ID, first.channel.id, first.noAck, func(r gateway.GetReply) { answered <- r })
+		select {
+		case reply = <-answered:
+		case <-w.context.Done():
+		}
+	})
+	if reply.Err != nil || !reply.Found {
+		w.answerGetEmpty(first)
+		return
+	}
+	next := &consumer{channel: first.channel, queue: first.queue, channelQueue: first.channelQueue, noAck: first.noAck, get: true}
+	first.channel.conn.consumers.answerGet(next, reply)
+}

@@ -49,6 +49,7 @@ type bufferedOps struct {
 	early     int                    // how many of those publishes may take effect before their fsync
 	confirms  []confirmRange         // confirm tags of the publishes in ops
 	unproved  routing.UnprovedRoutes // those publishes' routes that may be outdated; checked before the answer
+	entrants  entrants               // those publishes that go to a history
 	quorum    replicate.Quorum       // the ack quorum of those publishes
 	delays    bool                   // some of those publishes have a message with a delay
 	patient   bool                   // some of those publishes must wait for a leader however long it takes
@@ -98,6 +99,9 @@ func (b *groupBuffer) enqueue(from *Publisher, r *routing.Route, t *routing.Targ
 	b.published++
 	b.delays = b.delays || from.incoming.Options.Delay.For > 0
 	b.unproved.Add(from.incoming.Unproved)
+	if t.HasHistory && from.entersHistory(r) {
+		b.entrants = append(b.entrants, from.newEntrant(r, properties, body))
+	}
 	b.markDirty()
 }
 
@@ -171,6 +175,10 @@ func (b *groupBuffer) submitOps(settled settledOps) {
 		return
 	}
 	s := &submission{confirms: b.confirms, unproved: b.unproved, ackers: settled.ackers}
+	if len(b.entrants) > 0 {
+		s.entrants, s.answered = b.entrants, make(chan struct{})
+		b.submitter.entered = s.answered
+	}
 	s.Submission = gateway.Submission{Ops: b.ops, Quorum: b.quorum, Settlements: settled.settlements, Delays: b.delays}
 	// If no leader applies the submission in time, its publishes with confirms are nacked, unless one is patient. The
 	// gateway may drop the submission only if such nacks tell the client of the loss. It must never drop settlements.

@@ -16,6 +16,8 @@ type incoming struct {
 	expects   Part
 	mandatory bool
 	retained  bool // the protocol keeps the message for later subscribers, as MQTT does
+	// forEachQueue is the result of Publisher.retryMayNeedNewQueue.
+	forEachQueue bool
 	// properties is a copy, and includes the routing keys of the header BCC in a hidden part (see withBCC). Its
 	// memory is reused.
 	properties []byte

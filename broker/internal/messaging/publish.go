@@ -135,6 +135,7 @@ func (p *Publisher) takeProperties(properties amqp.RawProperties, sections []byt
 	if err := p.parts.verifier.Complete(&in.Publish, extraKeys, properties, p.isAnswered()); err != nil {
 		return err
 	}
+	in.forEachQueue = p.retryMayNeedNewQueue()
 	var hidden amqp.RawProperties
 	if in.Options.IsReload {
 		hidden = hiddenOfReload(properties)
@@ -247,8 +248,8 @@ func (p *Publisher) assemble() {
 		in.large = int(in.size)
 	}
 	isDropped := len(in.Route.Targets) == 0 && !in.mandatory && p.tracer.scope() == nil
-	// Only enqueue can add a publish to a transaction, or refuse it because of its route.
-	needsEnqueue := p.mode.Load() == modeTx || in.Unrefreshed || in.Route.Relocating
+	// Only enqueue can add a publish to a transaction, refuse it because of its route, or keep it as an entrant.
+	needsEnqueue := p.mode.Load() == modeTx || in.Unrefreshed || in.Route.Relocating || p.entersHistory(in.Route)
 	switch {
 	case isDropped: // The message is only counted, so its body is not needed.
 	case len(in.Route.Targets) == 1 && !needsEnqueue:
@@ -269,7 +270,7 @@ func (p *Publisher) appendOrigin(ops []byte, r *routing.Route, t *routing.Target
 	// number. A group normally records that number once for all its queues, so it would drop the retry as a duplicate,
 	// and the new queue would never get the message. This op makes each queue record the number itself, so only the
 	// queues that have the message drop the retry.
-	if p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0 {
+	if p.incoming.forEachQueue || (p.incoming.Unproved.IsAhead() && p.incoming.Options.Sequence > 0) {
 		ops = queue.AppendForEachQueue(ops)
 	}
 	return append(p.parts.producers.appendProducer(ops, &p.incoming.Options, r, t), r.Deduplicated...)

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/stamps"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 )
 
 // channelMode says how a channel treats publishes. The mode is chosen only once.
@@ -56,7 +57,8 @@ type publishParts struct {
 // publishBroker is what the publishes of all connections need of their Service. Safe from any goroutine.
 type publishBroker struct {
 	maxMessageSize int64
-	stamps         *stamps.Stamper // may be nil
+	stamps         *stamps.Stamper    // may be nil
+	clock          *clustertime.Clock // may be nil
 	quorums        *atomic.Pointer[queueargs.AckQuorums]
 	topology       topologyViewer // has the settings of a bridged message's queue
 	held           *heldMemory    // counts a huge body until it is submitted

@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -56,6 +57,8 @@ type Config struct {
 	// Replay copies the recent messages that a new binding's exchange keeps to the binding's destination. It returns
 	// the number of copied messages, also with an error.
 	Replay func(context.Context, *topology.Binding) (uint64, error)
+	// CopyToMissed gives messages that a history has stored to the queues that were bound since their routing.
+	CopyToMissed func(context.Context, []topology.Entrant) error
 	// AwaitAlarm waits briefly for an alarm to end. It describes the alarm that remains, or returns "".
 	AwaitAlarm func(context.Context) string
 	// Bodies returns a reader of message bodies for one goroutine. The reader releases the goroutine's
@@ -63,9 +66,8 @@ type Config struct {
 	Bodies func(ctx context.Context, slot *slots.Slot) Bodies
 	// Stream returns a reader that begins at an offset, and not before a time in milliseconds of the Unix epoch.
 	Stream func(g entry.GroupID, q entry.QueueID, offset uint64, since int64) streams.Reader
-	// Clock is the wall clock, for a stream's consumer that starts at an age, such as one hour ago. Default:
-	// time.Now.
-	Clock func() time.Time
+	// Clock gives the date for due times and for a stream's consumers, and the age of those consumers. It may be nil.
+	Clock *clustertime.Clock
 	// CatchUp waits until this broker knows all changes of the topology so far. Only the stream protocol needs it.
 	CatchUp func(context.Context) error
 	// Enqueues returns a number that grows while the broker's replicas of queues get messages. ReplayRate applies
@@ -124,9 +126,6 @@ func New(metadata Metadata, config Config) *Service {
 	if config.CallContext == nil {
 		config.CallContext = context.WithCancel
 	}
-	if config.Clock == nil {
-		config.Clock = time.Now
-	}
 	s := &Service{metadata: metadata, config: config, connections: newConnections(config.MaxConnections, config.ConnectionPlaces), exit: slots.NewDoor(), slots: slots.New(config.Slots)}
 	s.SetReplicas(config.Replicas, config.Replicas)
 	s.routing = routing.Broker{
@@ -140,7 +139,7 @@ func New(metadata Metadata, config Config) *Service {
 	}
 	s.publishing = publishBroker{
 		maxMessageSize: config.MaxMessageSize, quorums: &s.quorums, topology: metadata, held: &s.held, incidents: &s.incidents,
-		stamps: config.Stamps,
+		clock: config.Clock, stamps: config.Stamps,
 	}
 	s.tracing = traceBroker{tap: config.Tap, firehose: config.Firehose, topology: metadata, leads: config.Leads}
 	s.replays = streams.Replays{Rate: config.ReplayRate, Enqueues: config.Enqueues}

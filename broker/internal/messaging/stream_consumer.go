@@ -114,7 +114,7 @@ func (ch *Channel) streamSpecOf(q *topology.Queue, m *ConsumerSpec) (*StreamSpec
 	if m.Stream != nil {
 		return m.Stream, nil
 	}
-	start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock())
+	start, filter, refusal := queueargs.StreamReading(q, m.Arguments, ch.conn.service.config.Clock.Date())
 	if m.Puller == nil {
 		if err := ch.checkStreamPrefetch(q, m); err != nil {
 			return nil, err

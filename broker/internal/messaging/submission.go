@@ -20,6 +20,8 @@ type submission struct {
 	number   uint64 // counts the reader's submissions from 1, so that a goroutine can wait for the first n (mark.go)
 	confirms []confirmRange
 	unproved routing.UnprovedRoutes // the routes that must be checked before the answer
+	entrants entrants               // the publishes to a history
+	answered chan struct{}          // closed after the answer; nil without entrants
 	ackers   []*Channel             // the channels whose close waits for these acks: see unstoredAcks
 	result   func(txResult)         // receives a transaction's result, on the group's goroutine
 	// needsQueue makes the submission fail if a publish finds all its queues deleted. Only transactions set it: see
@@ -33,7 +35,7 @@ type submission struct {
 // submit waits until the flow-control windows have room for a submission, and then hands the
 // submission to the group. The slot and the tally must belong to the calling goroutine.
 func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
-	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size(), s.complete
+	s.buffer, s.size, s.Done = b, len(s.Ops)+s.unproved.Size()+s.entrants.size(), s.complete
 	// Until its answer, a huge submission counts toward the memory of incoming messages. addHuge ignores other sizes.
 	b.submitter.service.held.addHuge(s.size)
 	// A connection that is closing or dead must still submit the acks and publishes that it has read. For such a
@@ -94,13 +96,16 @@ func (s *submission) complete(o raftgroup.Outcome) {
 	}
 	go func(o raftgroup.Outcome) { // The group's goroutine must not wait.
 		o.Err = s.awaitOtherBrokers(&o)
+		if o.Err == nil {
+			o.Err = s.copyToMissed()
+		}
 		s.answer(o)
 	}(o.Clone()) // The outcome's slices are valid only until complete returns.
 }
 
-// needsOtherBrokers reports whether awaitOtherBrokers has anything to do.
+// needsOtherBrokers reports whether awaitOtherBrokers or copyToMissed has anything to do.
 func (s *submission) needsOtherBrokers(o *raftgroup.Outcome) bool {
-	return s.mayHaveMissedNewQueue(o) || !s.unproved.IsProved()
+	return s.mayHaveMissedNewQueue(o) || !s.unproved.IsProved() || len(s.entrants) > 0
 }
 
 // mayHaveMissedNewQueue reports whether a publish has named its queue (through the default exchange), and a queue has
@@ -162,6 +167,9 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	})
 	s.buffer.window.Shared.WakeNext() // inFlight.complete has freed room, for which another connection may wait.
 	from.service.held.removeHuge(s.size)
+	if s.answered != nil {
+		close(s.answered)
+	}
 	if isTransaction {
 		s.result(s.resultOf(&o))
 	}

@@ -41,6 +41,8 @@ type submitter struct {
 	submitted uint64         // the number of the reader's latest submission
 	freesKeys bool           // the dirty buffers settle messages of a queue that deduplicates
 	promises  bool           // awaitStored is flushing, so no submission may linger or complete before its fsync
+	// entered is closed when the latest submission with entrants is answered. It is nil before the first one.
+	entered <-chan struct{}
 
 	// adopted is a value of the counter Metadata.Relocations, which rises at each step of any relocation. The
 	// connection has submitted all publishes that it routed while the counter was below this value.

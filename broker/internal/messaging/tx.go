@@ -42,6 +42,7 @@ type transaction struct {
 	// It is 0 if there is no such publish. See mayHaveLostFanOut.
 	fewestGroups int
 	unproved     routing.UnprovedRoutes // routes that may be outdated, and are checked before the commit is answered
+	entrants     entrants               // the publishes to a history
 	traced       []*traces.Traced       // the publishes that traces follow
 	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
 	// The commit then submits nothing, and fails.
@@ -117,6 +118,11 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 	for i := range r.Targets {
 		t := &r.Targets[i]
 		added += tx.part(bufferOf(t)).addPublish(from, r, t, properties, body)
+	}
+	if from.entersHistory(r) {
+		e := from.newEntrant(r, properties, body)
+		tx.entrants = append(tx.entrants, e)
+		added += e.Size
 	}
 	from.transactions.uncommitted.publishes.Add(1)
 	tx.bytes += added

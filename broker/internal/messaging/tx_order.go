@@ -77,6 +77,9 @@ func (tx *transaction) fitsOneEntry() bool {
 		from := settled.delivery.channelQueue
 		return from.buffer != tx.parts[0].buffer || settled.to != Acked || from.stream != nil
 	}
+	if len(tx.entrants) > 0 { // Their copies follow the entry, and the acks must wait for those too.
+		return false
+	}
 	return tx.entries() == 1 && !slices.ContainsFunc(tx.settled, needsOwnEntry)
 }
 
@@ -105,6 +108,9 @@ func (tx *transaction) commitBefore(ctx context.Context, ch *Channel, later *tra
 	first := tx.commit(ctx, c)
 	if first.err == nil && tx.acksFollow && tx.mayHaveLostFanOut(first) {
 		first.err = errRefused
+	}
+	if first.err == nil && len(tx.entrants) > 0 {
+		first.err = c.service.config.CopyToMissed(ctx, tx.entrants)
 	}
 	err := ch.tracer.traceCommit(tx, first.err)
 	if err != nil || later == nil {

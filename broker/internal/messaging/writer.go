@@ -352,7 +352,9 @@ func (w *writer) handleUnreadable(d *delivery, err error) {
 	case isOnDisk && !errors.Is(err, log.ErrNotFound): // For example, the disk is damaged.
 		w.client.log.Error("a message can't be read", "queue", q.Name, "vhost", q.Vhost, "message", uint64(d.message), "err", err)
 		w.life.Fail(amqp.InternalError("a message of queue '%s' in vhost '%s' can't be read", q.Name, q.Vhost))
-	case d.to.get: // In this case and the next, the queue counts as deleted.
+	case d.to.get && isOnDisk && d.remaining > 0: // The message may have been set aside as damaged.
+		w.getNext(d.to)
+	case d.to.get: // In this case and the next, the message has left its queue, or the queue is deleted.
 		w.answerGetEmpty(d.to)
 	default:
 		w.client.log.Debug("message was deleted before it was sent", "queue", q.Name, "message", d.message)

@@ -47,11 +47,13 @@ var fileKinds = []fileKind{
 	{"synced end", "log/synced", every},
 	{"stream segments", "streams/*/*/*.segment", every},
 	{"stream indexes", "streams/*/*/*.index", every},
+	{"stream sums", "streams/*/*/*.sums", every},
 	{"founders", "members", every},
 	{"members", "members.json", every},
 	{"peers", "peers.json", every},
 	{"promises", "given-up.json", every},
 	{"replacement", "newcomer", every},
+	{"time", "time", every},
 	{"shadows", "shadow/*", every},
 	{"local access", "local-access.json", every},
 }

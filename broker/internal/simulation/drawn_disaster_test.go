@@ -22,6 +22,9 @@ import (
 // follows the manual and the commands' advice, and must reach one site that serves.
 func TestAnyDisasterEndsWithOneServingSite(t *testing.T) {
 	eachSiteSeed(t, 5, func(t *testing.T, seed uint64) {
+		if seed%5 < 3 { // TestAPromotedStandbyHasAllUpToItsTime has these moments too.
+			skipInGate(t)
+		}
 		standbys := 1 + int(seed/5%2)
 		p := sitesPlan(standbys + 1)
 		p.founders = 3 + 2*int(seed/10%2)
@@ -212,13 +215,18 @@ func (o *rescue) recover() (err error) {
 	return fmt.Errorf("BROKEN PROMISE: the advice leads to a recovery, which fails: %w", err)
 }
 
-// recoverAt runs the command on a copy of a broker's files, because it needs a real directory.
 func (o *rescue) recoverAt(h *host) error {
 	o.History.Note("the operator recovers %s", h.Name)
-	source, real := "/data", filepath.Join(o.directory, h.Name)
+	source := "/data"
 	if aside := o.asideAt(h); aside != "" {
 		source = aside
 	}
+	return recoverCopy(h, source, o.directory)
+}
+
+// recoverCopy runs the command on a copy of a broker's files, because it needs a real directory. The host gets the result.
+func recoverCopy(h *host, source, directory string) error {
+	real := filepath.Join(directory, h.Name)
 	disk, _ := h.now()
 	if err := copyTree(disk.Mount(), source, files.OS, real); err != nil {
 		return err

@@ -206,6 +206,9 @@ func (b *blow) pause() {
 
 func (b *blow) stepClock() {
 	ahead := oneOf(b.random, -time.Hour, -5*time.Second, 0, 5*time.Second, time.Hour)
+	if b.plan.founders >= 3 && b.victim == b.hosts[0] { // The others outvote one clock.
+		ahead = between(b.random, 0, 2*year) - year
+	}
 	b.Fault("the wall clock of %s jumps to %v from the true time", b.victim.Name, ahead)
 	b.victim.wallClock.Store(int64(ahead))
 }

@@ -304,10 +304,14 @@ func TestTwoStandaloneBrokersDoNotBothOpen(t *testing.T) {
 
 // The first broker to serve keeps its disk. The others lose theirs at that moment.
 func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
-	testsupport.Long(t)
 	for seed := range max(*seeds, 3) {
-		playFounding(t, seed+1, "", func(r *run) []func() error {
-			return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}
+		t.Run(fmt.Sprint(seed+1), func(t *testing.T) {
+			if seed > 0 {
+				skipInGate(t)
+			}
+			playFounding(t, seed+1, "", func(r *run) []func() error {
+				return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}
+			})
 		})
 	}
 }

@@ -198,6 +198,8 @@ func (h *host) judgeExit(err error) {
 		h.r.Fault("%s has noticed its damage", h.Name)
 		h.r.Reach(damageNoticed)
 		h.needsDisk.Store(true)
+	case h.isDamaged.Load() && errors.Is(err, syscall.EIO): // A bit has flipped in a stream's write before its sync.
+		h.stayDown(time.Second)
 	case h.r.MayFail(h.Name) && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EIO)):
 		h.r.Reach(diskEndedBroker)
 		h.stayDown(time.Second)

@@ -116,15 +116,15 @@ func (r *run) within(limit time.Duration, what string, check func() error) error
 }
 
 func TestOneSickBrokerHarmsNobody(t *testing.T) {
-	for _, s := range []sickness{
+	for n, s := range []sickness{
 		hungDisk, slowSyncs(20 * time.Millisecond), slowSyncs(200 * time.Millisecond),
 		slowLinks(300 * time.Millisecond), lossyLinks(10), starvation(5 * time.Millisecond),
 	} {
 		// The second broker is the mirror that gets its entries first.
 		for victim, role := range []string{"leader", "mirror"} {
 			t.Run(s.name+"/"+role, func(t *testing.T) {
-				if s.name != hungDisk.name {
-					testsupport.Long(t)
+				if s.name != hungDisk.name && victim != n%2 { // The roles take turns.
+					skipInGate(t)
 				}
 				playSick(t, 3, func(r *run) error { return r.outlast(r.hosts[victim], s) })
 			})
@@ -271,8 +271,11 @@ func (r *run) checkHeap(mark heapMark) error {
 
 func TestEquallySlowDisksMakeNobodySick(t *testing.T) {
 	testsupport.Long(t)
-	for _, s := range []sickness{slowSyncs(200 * time.Millisecond), slowSyncs(2 * time.Second)} {
+	for n, s := range []sickness{slowSyncs(200 * time.Millisecond), slowSyncs(2 * time.Second)} {
 		t.Run(s.name, func(t *testing.T) {
+			if n == 0 {
+				skipInGate(t)
+			}
 			playSick(t, 3, func(r *run) error { return r.slowAll(s) })
 		})
 	}

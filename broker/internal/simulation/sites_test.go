@@ -91,6 +91,9 @@ func (s *sites) eachLine(f func(a, b string)) {
 // The clients of all protocols work through a switch and back, and the ledger judges them as in any other run.
 func TestAPlannedSwitchLosesNothing(t *testing.T) {
 	eachSiteSeed(t, 2, func(t *testing.T, seed uint64) {
+		if seed > 0 {
+			skipInGate(t)
+		}
 		standbys := 3 - 2*int(seed%2)
 		p := sitesPlan(standbys)
 		drawn := drawPlan(seed + 1)

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
@@ -193,4 +195,47 @@ func TestReturningMajorityOfLostBrokersIsRefused(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// Three of five brokers are lost, and each survivor lacks some groups.
+func TestARecoveredClusterHasTheGroupsOfAllSurvivors(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 5, func(c *broker.Config) { c.Groups = 5 })
+	client := bt.NewClient(t, c.Brokers["b1"])
+	for i := range 10 {
+		kind := []string{"quorum", "stream"}[i/5]
+		client.Declare(fmt.Sprint("q", i), amqp091.Table{"x-queue-type": kind, "x-ack-quorum": "all"})
+		client.PublishConfirmed(fmt.Sprint("q", i), amqp091.Publishing{Body: []byte("kept")})
+	}
+	c.Stop("b1", "b2", "b3", "b4", "b5")
+	b1, b3 := bt.OpenSurvivor(t, c.Configs["b1"].Data), bt.OpenSurvivor(t, c.Configs["b3"].Data)
+	var kept []string
+	adopted := 0
+	for _, g := range b1.Groups[1:] {
+		if g.Has || b3.Group(g.ID).Has {
+			kept = append(kept, g.Queues...)
+		}
+		if !g.Has && b3.Group(g.ID).Has {
+			adopted += len(g.Queues)
+		}
+	}
+	if adopted < 2 {
+		t.Fatalf("b1 has %+v and b3 %+v, want a queue and a stream that only b3 has", b1.Groups, b3.Groups)
+	}
+	bt.Must(t, errors.Join(b1.Adopt(b3), b1.Adopt(b3), b1.Begin(""), b3.Close()))
+	c.Start("b1")
+	channel := bt.OpenChannel(t, bt.Dial(t, c.Address("b1")))
+	bt.Must(t, channel.Qos(10, 0, false))
+	for _, queue := range kept {
+		name := strings.TrimSuffix(queue, " in /")
+		var arguments amqp091.Table
+		if name >= "q5" {
+			arguments = amqp091.Table{"x-stream-offset": "first"}
+		}
+		deliveries, err := channel.Consume(name, "", false, false, false, false, arguments)
+		bt.Must(t, err)
+		if got := bt.Next(t, deliveries); string(got.Body) != "kept" {
+			t.Errorf(bt.BrokenPromise+"%s delivers %q, want its message", name, got.Body)
+		}
+	}
 }

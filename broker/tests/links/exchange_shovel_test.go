@@ -51,7 +51,7 @@ func (r *shovelRig) awaitAcks() {
 	r.T.Helper()
 	wait.For(r.T, "the shovel's acks", func() bool {
 		return !slices.ContainsFunc(bt.Get[[]apitypes.Queue](r.T, r.broker, "queues"), func(q apitypes.Queue) bool {
-			return strings.HasPrefix(q.Name, "mirrormq.shovel.") && q.Messages > 0
+			return q.Name != "in" && q.Name != "out" && q.Messages > 0
 		})
 	})
 }
@@ -148,4 +148,64 @@ func TestShovelsOfTwoClustersEachGetAllMessagesOfAnExchange(t *testing.T) {
 	for _, r := range readers {
 		expectWords(t, r.Subscribe("out"), "a b")
 	}
+}
+
+// narrowURI adds a user with only the rights that a server-named queue needs, and returns its URI at an address.
+func (r *shovelRig) narrowURI(address string) string {
+	const generated = `^amq[.]gen`
+	bt.AddUser(r.T, r.broker, generated, generated, generated+"|^amq[.]topic$")
+	return "amqp://u:u@" + address
+}
+
+func TestAShovelWithNarrowRightsMissesNothingWhileItsBrokerIsDown(t *testing.T) {
+	t.Parallel()
+	r := &streamRig{source: newShovelRig(t), data: t.TempDir()}
+	r.start(t)
+	r.put(fromTopic+`,"src-uri":%q`, "#", r.source.narrowURI(r.source.broker.AMQPAddr().String()))
+	r.await(apitypes.LinkRunning, "")
+
+	r.whileStopped(t, func() { r.source.announce("a b") })
+	expectWords(t, r.Subscribe("out"), "a b")
+	r.source.awaitKeys("#")
+
+	r.source.awaitAcks()
+	r.delete()
+	r.source.awaitNoOwnQueue()
+}
+
+func TestAChangedShovelWithNarrowRightsKeepsItsBacklog(t *testing.T) {
+	t.Parallel()
+	source, other, r := newShovelRig(t), newShovelRig(t), newShovelRig(t)
+	line := proxy.Start(t, source.broker.AMQPAddr().String())
+	r.Declare("full", amqp091.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	r.put(`"src-uri":%q,"src-exchange":"amq.topic","src-exchange-key":"old","dest-queue":"full"`, source.narrowURI(line.Address()))
+	source.awaitKeys("old")
+	source.announce("old")
+
+	r.Declare("out", nil)
+	deliveries := r.Subscribe("out")
+	r.put(fromTopic+`,"src-uri":%q`, "new", source.uri()) // This user could declare any queue.
+	source.awaitKeys("new")
+	source.announce("old new")
+	expectWords(t, deliveries, "old new")
+
+	source.awaitAcks()
+	r.put(fromTopic+`,"src-uri":%q`, "#", other.narrowURI(other.broker.AMQPAddr().String()))
+	source.awaitNoOwnQueue()
+	other.awaitKeys("#")
+	other.announce("far")
+	expectWords(t, deliveries, "far")
+}
+
+func TestAShovelThatLosesTheRightsOnItsQueueSaysSo(t *testing.T) {
+	t.Parallel()
+	source, r := newShovelRig(t), newShovelRig(t)
+	r.put(fromTopic+`,"src-uri":%q`, "#", source.uri())
+	r.await(apitypes.LinkRunning, "")
+	r.put(fromTopic+`,"src-uri":%q`, "#", source.narrowURI(source.broker.AMQPAddr().String()))
+	r.await(apitypes.LinkTerminated, "mirrormq.shovel.")
+	source.announce("a")
+
+	r.put(fromTopic+`,"src-uri":%q`, "#", source.uri())
+	expectWords(t, r.Subscribe("out"), "a")
 }

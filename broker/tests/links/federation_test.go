@@ -389,5 +389,6 @@ func TestARestoredClusterGetsTheMessagesThatWaitAtItsUpstream(t *testing.T) {
 	bt.RestoreTo(t, b, "", saved, 200)
 	restored := newSite(t, b, "shop")
 	restored.putUpstream("source", hub.uri(), "") // A restored link runs once it has an owner.
+	restored.replaceAsAdvised()
 	expectWords(t, restored.Subscribe("reader"), "one two")
 }

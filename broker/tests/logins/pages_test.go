@@ -94,7 +94,7 @@ func TestAnotherSitesPageNeedsALoginOfItsOwn(t *testing.T) {
 				config.TLSCert, config.TLSKey, config.Protocols = own.CertFile, own.KeyFile, c.settings
 				section := "web_" + c.protocol + ".ssl."
 				config.TLSOptions = map[string]string{section + "verify": "verify_peer", section + "cacertfile": ca.CAFile}
-				config.RemoteGuest = true // As in the image that stands in for RabbitMQ's.
+				config.RemoteGuest = true
 			})
 			bt.AddUser(t, b, ".*", ".*", ".*")
 			browser := &tls.Config{RootCAs: ca.Roots(), Certificates: []tls.Certificate{client.TLS}}
@@ -136,5 +136,27 @@ func TestGuestLogsInFromAnotherSitesPageOnlyIfASettingAsksForIt(t *testing.T) {
 				t.Errorf("guest gets in: got %t, want %t", got, c.want)
 			}
 		})
+	}
+}
+
+func TestGuestOpensNoWebSocketThroughAProxy(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, with(nil), func(config *broker.Config) { config.WebSTOMP = "127.0.0.1:0" })
+	for _, c := range []struct {
+		host, client string
+		want         bool
+	}{
+		{"localhost", "127.0.0.1", true},
+		{"localhost", "203.0.113.5", false},
+		{"mq.example.com", "127.0.0.1", false},
+	} {
+		socket := bt.ValueOf[net.Conn](t)(net.Dial("tcp", b.Addr("web-stomp").String()))
+		t.Cleanup(func() { socket.Close() })
+		dialer := ws.Dialer{Header: ws.HandshakeHeaderHTTP(http.Header{"X-Forwarded-For": {c.client}})}
+		_, _, err := dialer.Upgrade(socket, &url.URL{Scheme: "ws", Host: c.host, Path: "/ws"})
+		bt.Must(t, err)
+		if got := bySTOMP(" login:guest passcode:guest")(t, &bt.WebSocket{Conn: socket}); got != c.want {
+			t.Errorf("guest from %s gets in at %s: got %t, want %t", c.client, c.host, got, c.want)
+		}
 	}
 }

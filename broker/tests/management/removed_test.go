@@ -88,7 +88,7 @@ func TestEachRemovedMessageIsCountedByItsReason(t *testing.T) {
 	bt.Must(t, err)
 	expectSeries(t, b, "messages_removed_total", `{reason="acked"} 1`, `{reason="taken_without_ack"} 2`, `{reason="rejected"} 3`,
 		`{reason="over_delivery_limit"} 4`, `{reason="moved"} 5`, `{reason="over_length_limit"} 7`, `{reason="purged"} 16`,
-		`{reason="expired"} 1`, `{reason="duplicate"} 2`, `{reason="refused"} 1`)
+		`{reason="expired"} 1`, `{reason="duplicate"} 2`, `{reason="refused"} 1`, `{reason="damaged"} 0`)
 }
 
 // logBuffer collects a broker's log.

@@ -176,7 +176,7 @@ func TestATraceEndsAndGoesAwayByItself(t *testing.T) {
 	c := bt.StartCluster(t, 1, bt.Standalone, func(c *broker.Config) { data = c.Data })
 	b := c.Brokers[c.Running()[0]]
 	streams := func() int {
-		return len(bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*"))))
+		return len(bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "[0-9a-f]*"))))
 	}
 	bt.Request(t, b, bt.Guest, "PUT", keptTrace, `{"keep_seconds":1}`, 201)
 	bt.NewClient(t, b).PublishAll("amq.direct", "", tracedOrder("1"))

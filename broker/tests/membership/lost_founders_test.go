@@ -63,12 +63,13 @@ func launch(c *bt.Cluster, config broker.Config) *waiter {
 	return w
 }
 
-// loseDisks starts stopped founders with empty data directories, and with the real delay of a founding.
+// loseDisks starts stopped founders with empty data directories. They listen for as long as the test waits, because
+// a starved broker may dial them late. The simulation shows that the real delay is enough for a healthy one.
 func loseDisks(c *bt.Cluster, founders []string) map[string]*waiter {
 	all := make(map[string]*waiter)
 	for _, name := range founders {
 		config := c.Configs[name]
-		config.Data, config.Machine.Scale.FoundingDelay = c.T.TempDir(), 0
+		config.Data, config.Machine.Scale.FoundingDelay = c.T.TempDir(), bt.Timeout
 		all[name] = launch(c, config)
 	}
 	return all

@@ -14,7 +14,7 @@ import (
 // The new group takes the message back from the lost broker, although the former group has delivered it.
 // An urgent message keeps it in its queue until the client has finished with the first delivery.
 func TestQoS2ComesOnceAfterAMoveAndACut(t *testing.T) {
-	c := startCluster(t, func(c *broker.Config) { c.Groups = 2 })
+	c := startCluster(t, bt.KeepingClients, func(c *broker.Config) { c.Groups = 2 })
 	operator := c.at(1).amqp()
 	operator.Declare(queueOf("c"), amqp091.Table{"x-max-priority": int32(1)})
 	s := c.at(3).connect("receive-maximum=1 " + persistent + "c").Subscribe("t:2")

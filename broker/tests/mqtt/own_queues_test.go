@@ -56,12 +56,21 @@ func TestAQueueLimitSparesTheBrokersOwnQueues(t *testing.T) {
 	}
 }
 
-func TestPoliciesSpareTheTemporaryQueueOfAShovel(t *testing.T) {
-	b := start(t)
-	b.put("policies/%2f/all", `{"pattern":".*","definition":{"max-length":2}}`)
-	b.amqp().Declare("out", nil)
-	// Without the right to declare a queue of its own name, a shovel uses a temporary one.
-	b.put("permissions/%2f/guest", `{"configure":"^(amq.gen|out)","write":".*","read":".*"}`)
-	b.put("parameters/shovel/%2f/s", `{"value":{"src-uri":"amqp://","src-exchange":"amq.topic","src-exchange-key":"#","dest-uri":"amqp://","dest-queue":"out"}}`)
-	b.expectPolicyOnlyOn("out")
+// A shovel's queue outlasts an outage, so an operator must be able to limit it, whatever its name is.
+func TestPoliciesGovernTheQueueOfAShovelUnderEitherName(t *testing.T) {
+	for prefix, configure := range map[string]string{"mirrormq.shovel.": ".*", "amq.gen-": "^(amq.gen|out)"} {
+		t.Run(prefix, func(t *testing.T) {
+			b := start(t)
+			b.put("policies/%2f/limit", `{"pattern":"^`+prefix+`","definition":{"max-length":2}}`)
+			b.amqp().Declare("out", nil)
+			b.put("permissions/%2f/guest", `{"configure":"`+configure+`","write":".*","read":".*"}`)
+			b.put("parameters/shovel/%2f/s", `{"value":{"src-uri":"amqp://","src-exchange":"amq.topic","src-exchange-key":"#","dest-uri":"amqp://","dest-queue":"out"}}`)
+			b.awaitQueues(prefix, 1)
+			for _, q := range bt.Get[[]struct{ Name string }](t, b.Broker, "queues") {
+				if q.Name != "out" {
+					b.expectPolicyOnlyOn(q.Name)
+				}
+			}
+		})
+	}
 }

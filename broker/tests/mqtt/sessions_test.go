@@ -159,7 +159,7 @@ func interruptSubscriber(c *cluster, version uint64, id string, step int) {
 
 // The leader gives the messages of a lost broker to the next consumer, which may be the same one.
 func TestQoS2ComesOnceAfterItsBrokerWasPartitioned(t *testing.T) {
-	c := startCluster(t)
+	c := startCluster(t, bt.KeepingClients)
 	s, publisher := c.at(3).connect("receive-maximum=2 "+persistent+"c").Subscribe("t:2"), c.at(1).clean()
 	publisher.Publish("topic=t qos=2 payload=1")
 	publisher.Publish("topic=t qos=2 payload=2")

@@ -46,8 +46,13 @@ func TestAWebSocketCarriesMessagesWithAndWithoutTLS(t *testing.T) {
 		c.AMQPS, c.WebAMQPS = "127.0.0.1:0", "127.0.0.1:0"
 		c.TLSCert, c.TLSKey, c.TLSClientCA = server.CertFile, server.KeyFile, a.CAFile // A browser needs no certificate.
 	})
-	secure := bt.ValueOf[*tls.Conn](t)(tls.Dial("tcp", b.Addr("web-amqps").String(), &tls.Config{RootCAs: a.Roots()}))
-	for i, web := range []*bt.WebSocket{bt.DialWeb(t, b.Addr("web-amqp"), ""), bt.ValueOf[*bt.WebSocket](t)(bt.Upgrade(t, secure, "/ws", ""))} {
+	dialPlain := func() *bt.WebSocket { return bt.DialWeb(t, b.Addr("web-amqp"), "") }
+	dialSecure := func() *bt.WebSocket {
+		secure := bt.ValueOf[*tls.Conn](t)(tls.Dial("tcp", b.Addr("web-amqps").String(), &tls.Config{RootCAs: a.Roots()}))
+		return bt.ValueOf[*bt.WebSocket](t)(bt.Upgrade(t, secure, "/ws", ""))
+	}
+	for i, dial := range []func() *bt.WebSocket{dialPlain, dialSecure} {
+		web := dial()
 		c := openOver(t, web, bt.RawOptions{FrameMax: 8192})
 		c.Declare("q")
 		for _, size := range []int{0, 10, 3 << 20} {

@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestABindForAHistoryIsRefusedDuringAnAlarm(t *testing.T) {
@@ -50,4 +51,54 @@ func TestAHistoryIsDeduplicatedOnItsWay(t *testing.T) {
 	bt.Must(t, c.ExchangeBind("once", "", "news", false, nil))
 	c.PublishAll("news", "", keyed("b c")...)
 	c.ExpectQueue("q", "a b c")
+}
+
+func TestANewBindingGetsAMessageThatEntersTheHistoryAfterTheBind(t *testing.T) {
+	t.Parallel()
+	cluster := bt.StartFormedCluster(t, 3)
+	binder, at := bt.NewClient(t, cluster.Brokers["b1"]), cluster.Brokers["b2"]
+	// begin returns a publisher for a new exchange, and for the queue of the same name, which has no binding yet.
+	begin := func(t *testing.T, name string) *bt.Raw {
+		binder.DeclareExchange(name, "x-recent-history")
+		binder.Declare(name, nil)
+		binder.PublishAll(name, "", bt.Texts("old")...)
+		return bt.OpenChannelRaw(t, at.AMQPAddr().String())
+	}
+	// awaitReader returns once the broker has read all earlier frames.
+	awaitReader := func(c *bt.Raw, channel uint16) { c.OpenChannel(channel) }
+
+	t.Run("in a transaction", func(t *testing.T) {
+		c := begin(t, "tx")
+		bt.Call[*amqp.TxSelectOk](c, &amqp.TxSelect{})
+		c.Publish("tx", "", "late")
+		awaitReader(c, 2)
+		binder.Bind("tx", "", "tx")
+		bt.Call[*amqp.TxCommitOk](c, &amqp.TxCommit{})
+		c.ExpectQueue("tx", "old", "late")
+	})
+	t.Run("with a slow body", func(t *testing.T) {
+		c := begin(t, "slow")
+		bt.Call[*amqp.ConfirmSelectOk](c, &amqp.ConfirmSelect{})
+		const frameMax, overhead = 4096, 8
+		body := strings.Repeat("x", frameMax-overhead) + "end"
+		frames := amqp.AppendMethod(nil, 1, &amqp.BasicPublish{Exchange: "slow"})
+		frames = amqp.AppendContent(frames, 1, frameMax, new(amqp.Properties).Append(nil), []byte(body))
+		last := len(frames) - len("end") - overhead
+		c.Write(frames[:last])
+		awaitReader(c, 2)
+		binder.Bind("slow", "", "slow")
+		c.Write(frames[last:])
+		c.ExpectAck(1)
+		c.ExpectQueue("slow", "old", body)
+	})
+	t.Run("but only once if its own publisher binds", func(t *testing.T) {
+		begin(t, "own")
+		c := bt.NewClient(t, at)
+		c.PublishAll("own", "", bt.Texts("a")...) // This turns confirms on.
+		for _, m := range bt.Texts("b c d") {
+			c.Send("own", "", m)
+		}
+		c.Bind("own", "", "own")
+		c.ExpectQueue("own", "old a b c d")
+	})
 }

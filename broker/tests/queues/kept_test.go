@@ -2,6 +2,7 @@ package queues
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"testing"
@@ -235,4 +236,81 @@ func TestAPolicyOfAtMostOnceDropsKeptDeadLetters(t *testing.T) {
 	if discarded := bt.Queue(t, b, "q").Discarded.Sum(); discarded != keptCount {
 		t.Errorf("%d messages count as discarded, want %d", discarded, keptCount)
 	}
+}
+
+func putPolicy(t *testing.T, b *broker.Broker, name string, priority int, definition string) {
+	t.Helper()
+	body := fmt.Sprintf(`{"pattern":"^q$","priority":%d,"definition":{%s}}`, priority, definition)
+	bt.Request(t, b, bt.Guest, http.MethodPut, "policies/%2F/"+name, body, http.StatusCreated, http.StatusNoContent)
+}
+
+// awaitNoTarget waits until the API says that the dead letters of "q" have no target, or until they are gone.
+func awaitNoTarget(t *testing.T, b *broker.Broker) {
+	t.Helper()
+	wait.For(t, "a retry without a target", func() bool {
+		q := bt.Queue(t, b, "q")
+		return q.WaitsFor.String() == "no_target" || q.Messages == 0
+	})
+}
+
+func TestKeptDeadLettersOutlastTheLossOfTheirTarget(t *testing.T) {
+	t.Parallel()
+	for name, loseTarget := range map[string]func(*broker.Broker, bt.Client){
+		"the policy is deleted": func(b *broker.Broker, c bt.Client) {
+			bt.Request(c.T, b, bt.Guest, http.MethodDelete, "policies/%2F/p", "", http.StatusNoContent)
+		},
+		"another policy wins": func(b *broker.Broker, c bt.Client) {
+			putPolicy(c.T, b, "other", 1, `"message-ttl":60000,"expires":300`)
+		},
+		"the new exchange is missing": func(b *broker.Broker, c bt.Client) {
+			putPolicy(c.T, b, "p", 0, `"dead-letter-exchange":"typo"`)
+		},
+		"the full queue is deleted": func(_ *broker.Broker, c bt.Client) {
+			bt.ValueOf[int](c.T)(c.QueueDelete("full", false, false, false))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, c := bt.StartWithClient(t)
+			c.Declare("full", amqp091.Table{"x-max-length": int32(0), "x-overflow": "reject-publish"})
+			c.Bind("full", "", "amq.fanout")
+			putPolicy(t, b, "p", 0, `"dead-letter-exchange":"amq.fanout"`)
+			c.Declare("q", nil)
+			rejectNumbers(t, b, keptCount)
+
+			loseTarget(b, c)
+			awaitNoTarget(t, b)
+			c.Declare("later", amqp091.Table{"x-expires": 600})
+			wait.For(t, "the end of a queue that expires later", func() bool {
+				return !slices.ContainsFunc(bt.Get[[]apitypes.Queue](t, b, "queues"), func(q apitypes.Queue) bool { return q.Name == "later" })
+			})
+			expectKept(t, b, keptCount)
+
+			c.Declare("dead", nil)
+			putPolicy(t, b, "rescue", 2, `"dead-letter-exchange":"","dead-letter-routing-key":"dead"`)
+			expectNumbers(t, c, "dead")
+			bt.AwaitEmpty(t, b, "q")
+		})
+	}
+}
+
+// A new leader must tell the kept messages from those that die later, which have no target and are dropped.
+func TestKeptDeadLettersOutlastTheirStrategyAndACrash(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	b := bt.StartIn(t, data)
+	putPolicy(t, b, "p", 0, `"dead-letter-exchange":"amq.fanout","dead-letter-strategy":"at-least-once"`)
+	bt.NewClient(t, b).Declare("q", amqp091.Table{"x-queue-type": "quorum"})
+	rejectNumbers(t, b, keptCount)
+	putPolicy(t, b, "other", 1, `"dead-letter-exchange":"amq.fanout"`)
+	rejectNumbers(t, b, 3)
+	expectKept(t, b, keptCount)
+
+	b = bt.StartIn(t, bt.CrashCopy(t, data))
+	awaitNoTarget(t, b)
+	expectKept(t, b, keptCount)
+	c := bt.NewClient(t, b)
+	c.Declare("dead", nil)
+	c.Bind("dead", "", "amq.fanout")
+	expectNumbers(t, c, "dead")
 }

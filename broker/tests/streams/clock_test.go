@@ -39,6 +39,7 @@ func TestASearchByTimeFollowsACorrectedClock(t *testing.T) {
 			declare(c, "x-max-age", "1h")
 			publish(c, 0, 0)
 			clock.ahead.Store(int64(step))
+			clock.nextSecond(t) // The brokers tell each other of the step.
 			publish(c, 1, 1)
 			between := clock.nextSecond(t)
 			publish(c, 2, 2)

@@ -2,18 +2,14 @@ package streams
 
 import (
 	"bytes"
-	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
-
-	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -71,39 +67,13 @@ func TestALoneBrokerRebuildsAnIndexButServesNoDamagedChunk(t *testing.T) {
 	}
 	readFrom(t, b, 17).expect(17, 199)
 	flip(t, files(t, data, ".segment")[0])
-	connection := bt.Dial(t, b.AMQPAddr().String())
-	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
-	ch := bt.OpenChannel(t, connection)
-	bt.Must(t, ch.Qos(1000, 0, false))
-	deliveries, err := ch.Consume("s", "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
-	bt.Must(t, err)
-	n := 0
-	for d := range deliveries {
-		if string(d.Body) != fmt.Sprint(n) {
-			t.Fatalf("got %q, want message %d", d.Body, n)
-		}
-		n++
+	reader := readFrom(t, b, "first")
+	gap := awaitGap(t, b, "b1")
+	if gap.Last-gap.First >= 5 {
+		t.Fatalf("got %+v, want one chunk of the stream", gap)
 	}
-	e := <-closed
-	if e == nil || !strings.Contains(e.Reason, "is damaged at or after offset") {
-		t.Fatalf("got %v after %d messages, want an error that names the damage", e, n)
-	}
-	var next int
-	if _, err := fmt.Sscan(e.Reason[strings.LastIndex(e.Reason, " "):], &next); err != nil || next <= n || next > n+10 {
-		t.Fatalf("got %v after %d messages, want the offset of the next chunk", e, n)
-	}
-	readFrom(t, b, next).expect(next, 199)
-
-	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
-	defer cancel()
-	sdk, err := client.Dial(ctx, "amqp://"+b.AMQPAddr().String(), client.Config{})
-	bt.Must(t, err)
-	defer sdk.Close(ctx)
-	for _, err = range sdk.Read(ctx, "s", client.ReaderConfig{From: client.First()}) {
-	}
-	if err == nil || !strings.Contains(err.Error(), e.Reason) {
-		t.Errorf("the SDK's reader has ended with %v, want %q", err, e.Reason)
-	}
+	reader.expect(0, int(gap.First)-1)
+	reader.expect(int(gap.Last)+1, 199)
 }
 
 func TestAFlippedBitIsRepairedFromAnotherCopy(t *testing.T) {
@@ -161,6 +131,10 @@ func TestASurvivorKeepsTheMessagesThatOnlyItsLogHas(t *testing.T) {
 	config.Data = bt.CrashCopy(t, config.Data)
 	c.Stop(c.Names...)
 	bt.Must(t, os.RemoveAll(filepath.Join(config.Data, "streams"))) // No checkpoint has synced these files.
+	if _, err := broker.OpenSurvivor(config.Data, ""); !errors.Is(err, broker.ErrStreamsMissing) {
+		t.Fatalf("a recovery without the streams' folder returned %v, want ErrStreamsMissing", err)
+	}
+	bt.Must(t, os.WriteFile(filepath.Join(config.Data, broker.LostStreamsFile), nil, 0o600))
 	bt.Must(t, bt.OpenSurvivor(t, config.Data).Begin(""))
 	c.Configs["b1"] = config
 	c.Start("b1")

@@ -2,6 +2,7 @@ package streams
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -32,8 +34,16 @@ func awaitGap(t *testing.T, b *broker.Broker, name string) (gap apitypes.StreamG
 	return gap
 }
 
-// expectAllBut reads the messages 0…199. It expects an error at the gap, which must tell where to go on.
+// expectAllBut reads the messages 0…199, and expects the reader to skip the gap.
 func expectAllBut(t *testing.T, b *broker.Broker, gap apitypes.StreamGap) {
+	t.Helper()
+	reader := readFrom(t, b, "first")
+	reader.expect(0, int(gap.First)-1)
+	reader.expect(int(gap.Last)+1, 199)
+}
+
+// expectErrorAt reads the messages 0…199. It expects an error at the gap, which must tell where to go on.
+func expectErrorAt(t *testing.T, b *broker.Broker, gap apitypes.StreamGap) {
 	t.Helper()
 	connection := bt.Dial(t, b.AMQPAddr().String())
 	closed := connection.NotifyClose(make(chan *amqp091.Error, 1))
@@ -90,7 +100,17 @@ func TestABrokerThatReturnsCopiesAllButAGap(t *testing.T) {
 
 	c.Stop("b1") // The group now needs the replica with the gap.
 	publish(bt.NewClient(t, c.Brokers["b3"]), 200, 209)
-	expectAllBut(t, c.Brokers["b3"], gap)
+	expectErrorAt(t, c.Brokers["b3"], gap)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+	defer cancel()
+	sdk, err := client.Dial(ctx, "amqp://"+c.Address("b3"), client.Config{})
+	bt.Must(t, err)
+	for _, err = range sdk.Read(ctx, "s", client.ReaderConfig{From: client.First()}) {
+	}
+	if client.KindOf(err) != client.KindStreamDamaged {
+		t.Errorf("the SDK's reader has ended with %v, want the error at the gap", err)
+	}
+	bt.Must(t, sdk.Close(ctx))
 
 	c.Stop("b3")
 	bt.Must(t, os.WriteFile(segment("b1"), good, 0o600))
@@ -100,7 +120,7 @@ func TestABrokerThatReturnsCopiesAllButAGap(t *testing.T) {
 	readFrom(t, c.Brokers["b3"], "first").expect(0, 209)
 }
 
-func TestABrokerWithoutACopyNamesAGapToItsReaders(t *testing.T) {
+func TestAReaderAtABrokerWithoutACopySkipsAGap(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Copies, c.Groups = 1, 1 })
 	outsider, leader := c.Outsider(1), c.Leader(1)
@@ -122,10 +142,10 @@ func TestABackupSavesAllButAGapAndItsRestoreKeepsTheOffsets(t *testing.T) {
 	t.Parallel()
 	c := bt.StartFormedCluster(t, 2, func(c *broker.Config) { c.Copies, c.Groups = 1, 1 })
 	outsider, leader := c.Brokers[c.Outsider(1)], c.Leader(1)
-	client := bt.NewClient(t, c.Brokers[leader])
-	fill(client)
-	client.Declare("q", nil)
-	client.PublishRange("q", 0, 3)
+	publisher := bt.NewClient(t, c.Brokers[leader])
+	fill(publisher)
+	publisher.Declare("q", nil)
+	publisher.PublishRange("q", 0, 3)
 	readFrom(t, c.Brokers[leader], 199).expect(199, 199)
 	bt.Must(t, os.Remove(files(t, c.Configs[leader].Data, ".segment")[1]))
 	saved := bt.BackupOf(t, outsider, "?gaps=true")

@@ -182,7 +182,65 @@ func TestAStreamThatARecoveryHasEmptiedTakesItsBackup(t *testing.T) {
 	b, saved := recoverLaggingBroker(t)
 	bt.RestoreTo(t, b, "", saved, http.StatusOK)
 	publish(bt.NewClient(t, b), 100, 109)
-	readFrom(t, b, "first").expect(0, 109)
+	all := readFrom(t, b, "first")
+	all.expect(0, 99)
+	all.expectBodies(100, 109)
+}
+
+func TestARestoredStreamGivesOutNoOffsetAgain(t *testing.T) {
+	t.Parallel()
+	for _, saved := range []int{0, 30} {
+		lost, c := bt.StartWithClient(t)
+		declare(c)
+		if saved > 0 {
+			publish(c, 0, saved-1)
+		}
+		backup := bt.BackupOf(t, lost, "")
+		publish(c, saved, 129)
+		readFrom(t, lost, "first").expect(0, 129)
+
+		data := t.TempDir()
+		b := bt.StartIn(t, data)
+		if restored := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, b, "", backup, http.StatusOK)); restored.Messages != uint64(saved) {
+			t.Errorf("the restore counts %d messages, want %d", restored.Messages, saved)
+		}
+		follower := readFrom(t, b, 130)
+		publish(bt.NewClient(t, b), 1000, 1119)
+		follower.expectBodies(1000, 1119)
+
+		b = bt.StartIn(t, bt.CrashCopy(t, data))
+		bt.NewClient(t, b).ExpectReady("s", saved+120)
+		expectSDKReads(t, b, client.First(), saved+120)
+		expectSDKReads(t, b, client.AtOffset(130), 120)
+	}
+}
+
+func TestASecondRestoreOfABackupGivesOutNoOffsetAgain(t *testing.T) {
+	t.Parallel()
+	lost, c := bt.StartWithClient(t)
+	declare(c)
+	publish(c, 0, 29)
+	backup := bt.BackupOf(t, lost, "")
+
+	resumeAt := 30
+	var last *broker.Broker
+	for _, age := range []time.Duration{0, 0, 365 * 24 * time.Hour} {
+		b, _ := bt.StartBroker(t, func(c *broker.Config) { c.Clock = func() time.Time { return time.Now().Add(age) } })
+		bt.AwaitFormed(t, b)
+		bt.RestoreTo(t, b, "", backup, http.StatusOK)
+		publish(bt.NewClient(t, b), 1000, 1119)
+		resumeAt = readFrom(t, b, int64(resumeAt)).expectBodies(1000, 1119) + 120
+		bt.NewClient(t, b).ExpectReady("s", 150)
+		expectSDKReads(t, b, client.First(), 150)
+		last = b
+	}
+
+	// A backup takes the year's jump along, which has thousands of chunks.
+	b, _ := bt.StartBroker(t)
+	bt.AwaitFormed(t, b)
+	bt.RestoreTo(t, b, "", bt.BackupOf(t, last, ""), http.StatusOK)
+	readFrom(t, b, int64(resumeAt-120)).expectBodies(1000, 1119)
+	expectSDKReads(t, b, client.First(), 150)
 }
 
 func TestARecoveredBrokerGivesOutNoOffsetAgain(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -79,13 +80,14 @@ func (r reader) expect(first, last int) {
 // files returns the paths of a broker's stream files with the suffix, in the order of their offsets.
 func files(t *testing.T, data, suffix string) []string {
 	t.Helper()
-	return bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*", "*"+suffix)))
+	paths := bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*", "*"+suffix)))
+	return slices.DeleteFunc(paths, func(path string) bool { return filepath.Ext(path) == ".sums" }) // Replicas have different sums.
 }
 
-// flip changes one bit in the middle of a file.
+// flip changes two bits in the middle of a file. The broker would correct one.
 func flip(t *testing.T, path string) {
 	t.Helper()
 	content := bt.ValueOf[[]byte](t)(os.ReadFile(path))
-	content[len(content)/2] ^= 4
+	content[len(content)/2] ^= 5
 	bt.Must(t, os.WriteFile(path, content, 0o600))
 }

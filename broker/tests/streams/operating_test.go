@@ -17,6 +17,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/log"
@@ -170,7 +171,9 @@ func TestABackupBringsAStreamWithItsOffsetsAndTimes(t *testing.T) {
 		}
 	}
 	publish(bt.NewClient(t, to), 400, 401)
-	readFrom(t, to, 390).expect(390, 401)
+	r := readFrom(t, to, 390)
+	r.expect(390, 399)
+	r.expectBodies(400, 401)
 	if answer := bt.RestoreTo(t, to, "?append=true", saved, 409); !strings.Contains(answer, "has had 402 messages") {
 		t.Errorf("got %s, want a refusal because the stream is used", answer)
 	}
@@ -193,7 +196,7 @@ func TestRetentionDuringABackupLeavesNoGap(t *testing.T) {
 	data = t.TempDir()
 	to := bt.StartIn(t, data)
 	restored := bt.Decode[apitypes.Restored](t, bt.RestoreTo(t, to, "", saved.Bytes(), 200))
-	if s := bt.Queue(t, to, "s"); s.First != n-1 || s.Next != n || restored.Messages != 1 {
+	if s := bt.Queue(t, to, "s"); s.First != n-1 || s.Next < n+chunks.JumpSize || restored.Messages != 1 {
 		t.Errorf("got %+v and %+v, want only the last message", s.QueueStream, restored)
 	}
 	wait.For(t, "the files of one segment", func() bool { return len(files(t, data, "")) == 2 })

@@ -6,16 +6,19 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"strings"
 	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 )
@@ -27,13 +30,16 @@ const maxBody = 512 << 20
 // bodies yields messages that differ only in their bodies: one repeated body, generated bodies, or input lines.
 type bodies struct {
 	template client.Message
+	// capabilities asks the broker. It is nil once bodies.keepLimits has run, and with --keep-limits=false.
+	capabilities func() (amqp091.Table, error)
+	isMove       bool // --keep-limits
 
 	left  int64 // maximum number of remaining bodies
 	body  []byte
 	size  int // size of generated bodies; 0 if none are generated
 	count int64
 	lines <-chan line // nil unless the bodies are lines of input
-	input *textInput  // likewise
+	input *textInput  // nil unless they come from standard input
 	at    place       // of the last line
 	typed bool        // true if the input is a terminal
 	stop  context.CancelFunc
@@ -60,7 +66,10 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 	if sources > 1 {
 		return nil, 0, exit.Usagef("give one body: an argument, --file or --size (put a text of several words in quotes)")
 	}
-	b = &bodies{left: max(count, 1), stop: func() {}}
+	b = &bodies{left: max(count, 1), stop: func() {}, isMove: c.Bool("keep-limits")}
+	if !mayPushOut(c) {
+		b.capabilities = func() (amqp091.Table, error) { return capabilitiesOf(c) }
+	}
 	switch {
 	case len(args) == 1:
 		b.body = []byte(args[0])
@@ -72,9 +81,13 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 		b.size = int(size)
 		b.body = fillerText(b.size)
 	case c.IsSet("file"):
-		if b.body, err = readFile(c); err != nil {
+		if c.String("file") == "-" {
+			b.input = newBodyInput(c.App.Reader)
+		}
+		if b.body, err = readFile(c, b.input); err != nil {
 			return nil, 0, err
 		}
+		b.at.bytes = span{1, int64(len(b.body))}
 		switch {
 		case len(b.body) == 0:
 			b.suspicion = "--file " + c.String("file") + " is empty, and so is the message that was published"
@@ -98,10 +111,25 @@ func newBodies(c *cli.Context, args []string) (b *bodies, total int64, err error
 
 // next implements source.
 func (b *bodies) next(ctx context.Context) (m outgoing, err error) {
+	body, err := b.nextBody(ctx)
+	if err == nil && b.capabilities != nil && (b.isMove || b.input.isHandedOver()) {
+		err = b.keepLimits()
+	}
 	m.message = b.template
-	m.message.Body, err = b.nextBody(ctx)
-	m.message.Timestamp, m.at = time.Now(), b.at
+	m.message.Body, m.message.Timestamp, m.at = body, time.Now(), b.at
 	return m, err
+}
+
+// keepLimits makes a full queue refuse the further messages. They are only moved, so they must push no others out.
+func (b *bodies) keepLimits() error {
+	capabilities, err := b.capabilities()
+	b.capabilities = nil
+	if capabilities[entry.WithinLimitsCapability] == true {
+		headers := client.Headers{entry.WithinLimitsHeader: true}
+		maps.Copy(headers, b.template.Headers)
+		b.template.Headers = headers
+	}
+	return err
 }
 
 // warning implements source.
@@ -162,7 +190,7 @@ const maxHeldBlanks = 100
 // interrupted, so the goroutine may keep running after bodies.close, until the next line arrives.
 //
 // Trailing blank lines, which editors often leave, are not published unless the input is a
-// terminal.
+// terminal. The lines of "consume" are bodies, so they stay exactly as they are.
 func (b *bodies) readLines(r io.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	lines := make(chan line)
@@ -182,14 +210,21 @@ func (b *bodies) readLines(r io.Reader) {
 		s := bufio.NewScanner(b.input)
 		s.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 			advance, text, err := bufio.ScanLines(data, atEOF)
+			if b.input.isHandedOver() && advance > 0 { // A carriage return is a part of the body.
+				text = bytes.TrimSuffix(data[:advance], []byte("\n"))
+			}
 			consumed += int64(advance)
 			return advance, text, err
 		})
 		s.Buffer(make([]byte, 64<<10), maxBody)
 		var blanks []line
 		for first := true; s.Scan(); first = false {
-			l := line{text: bytes.TrimPrefix(bytes.Clone(s.Bytes()), savedtext.Mark), end: consumed}
-			if !b.typed && !first && len(blanks) < maxHeldBlanks && len(bytes.TrimSpace(l.text)) == 0 {
+			l := line{text: bytes.Clone(s.Bytes()), end: consumed}
+			isExact := b.input.isHandedOver()
+			if !isExact {
+				l.text = bytes.TrimPrefix(l.text, savedtext.Mark)
+			}
+			if !b.typed && !isExact && !first && len(blanks) < maxHeldBlanks && len(bytes.TrimSpace(l.text)) == 0 {
 				blanks = append(blanks, l)
 				continue
 			}
@@ -208,11 +243,11 @@ func (b *bodies) readLines(r io.Reader) {
 	}()
 }
 
-// readFile returns the contents of the file that --file names.
-func readFile(c *cli.Context) ([]byte, error) {
+// readFile returns the contents of the file that --file names. The name - stands for input.
+func readFile(c *cli.Context, input io.Reader) ([]byte, error) {
 	path := c.String("file")
 	return files.Await(c.Context, func() ([]byte, error) {
-		r := c.App.Reader
+		r := input
 		if path != "-" {
 			if files.IsDirectory(path) {
 				return nil, exit.Errorf(exit.Usage, `each file is a message of its own: for f in `+ui.ShellWord(strings.TrimSuffix(path, "/"))+`/*; do mirrormq publish QUEUE --file "$f"; done`,
@@ -224,7 +259,7 @@ func readFile(c *cli.Context) ([]byte, error) {
 			}
 			defer func() { _ = f.Close() }()
 			r = f
-		} else if ui.IsTerminal(r) {
+		} else if ui.IsTerminal(c.App.Reader) {
 			ui.Say(c, "type the message; Ctrl-D on a line of its own ends it")
 		}
 		body, err := io.ReadAll(io.LimitReader(r, maxBody+1))

@@ -204,6 +204,12 @@ func withSession(c *cli.Context, fn func(*session) error) error {
 	return fn(s)
 }
 
+// capabilities returns what the broker has announced.
+func (s *session) capabilities() amqp091.Table {
+	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
+	return capabilities
+}
+
 // dialClient connects an SDK client to the first of the command's brokers that accepts it.
 func dialClient(c *cli.Context) (*client.Client, error) {
 	urls, err := urlsOf(c)

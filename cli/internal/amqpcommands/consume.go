@@ -84,7 +84,8 @@ type consumeOptions struct {
 	exclusive bool
 	executes  bool
 	mode      settleMode
-	prefetch  int // 0 means no limit
+	prefetch  int  // 0 means no limit
+	mayQuit   bool // the reader of a pipe decides how many messages are taken
 	timeout   time.Duration
 	format    messageFormat
 	arguments client.Headers
@@ -122,6 +123,7 @@ func consumeOptionsOf(c *cli.Context, queue string) (o consumeOptions, err error
 		o.mode = never
 	}
 	o.prefetch = o.choosePrefetch(c)
+	o.mayQuit = o.mode != never && !c.IsSet("prefetch") && handover.IsPipe(c.App.Writer)
 	o.arguments, err = argflags.ParseTable("arg", c.StringSlice("arg"))
 	return o, err
 }

@@ -85,7 +85,7 @@ func (k *consumer) run(interruptible context.Context, open func(failed func(erro
 func (k *consumer) config() client.ConsumerConfig {
 	config := client.ConsumerConfig{
 		Name: "mirrormq-consume", Prefetch: cmp.Or(k.prefetch, -1), Exclusive: k.exclusive, UntilEmpty: k.endsWhenEmpty(),
-		Identities: true, Flush: k.to.Flush, Arguments: client.Headers{entry.VisitorKey: true},
+		Identities: true, MayQuit: k.mayQuit, Flush: k.to.Flush, Arguments: client.Headers{entry.VisitorKey: true},
 	}
 	if k.mode == never {
 		config.Arguments[entry.OnlookerKey] = true

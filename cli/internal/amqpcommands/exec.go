@@ -63,6 +63,7 @@ func newRunner(c *cli.Context, queue string, format messageFormat, bar *ui.Progr
 	}
 	// This process may itself run under --exec. The headers of that message must not pass for the next one's.
 	r.inherited = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, headerPrefix) })
+	r.inherited = append(r.inherited, keepLimitsVariable+"=true")
 	beside := func(w io.Writer) io.Writer {
 		if c.Bool("quiet") || !ui.IsTerminal(w) {
 			return w

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
@@ -128,8 +127,7 @@ func (g *getter) take(ctx context.Context, to sink) error {
 // has processed the acks.
 func (g *getter) giveBackRest() error {
 	// A broker that doesn't know visitors counts a closed channel as a failure of each message.
-	capabilities, _ := g.session.conn.Properties["capabilities"].(amqp091.Table)
-	if capabilities[entry.ReleaseCapability] != true {
+	if g.session.capabilities()[entry.ReleaseCapability] != true {
 		_ = g.session.Nack(0, true, true) // The check below reports a broken connection.
 	}
 	if g.session.IsClosed() || g.session.Channel.Close() != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/handover"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -156,6 +157,11 @@ func (p *peeker) report(c *cli.Context, l *listing) error {
 	switch {
 	case n == 0 && c.IsSet("match"):
 		return exit.Errorf(exit.Empty, hint, "none of %s in queue %q has %q", ui.Plural(l.looked, "message"), l.queue, c.String("match"))
+	case n == 0 && hint == "" && !l.isDelayed:
+		if cause := diagnose.OfEmptyQueue(c, c.String("vhost"), l.queue); cause != nil {
+			return exit.Errorf(exit.Empty, cause.Hint, "found no message to show in queue %q, which has %s", l.queue, cause.Text)
+		}
+		fallthrough
 	case n == 0:
 		return exit.Errorf(exit.Empty, hint, "found no message in queue %q", l.queue)
 	}

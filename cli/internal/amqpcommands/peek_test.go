@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 func TestPeekChangesNothing(t *testing.T) {
@@ -84,4 +85,42 @@ func TestPeekPrintsWholeBodies(t *testing.T) {
 	if want := bytes.Join(bodies, nil); got != string(want) {
 		t.Errorf("peek printed %d bytes, want the %d bytes of the bodies, unchanged", len(got), len(want))
 	}
+}
+
+func TestCommandsTellOfKeptDeadLetters(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	_, ch := clitest.Connect(t, url)
+	for queue, arguments := range map[string]amqp091.Table{
+		"full": {"x-max-length": 0, "x-overflow": "reject-publish"},
+		"q":    {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "full", "x-message-ttl": 0},
+	} {
+		_, err := ch.QueueDeclare(queue, true, false, false, false, arguments)
+		testsupport.Must(t, err)
+	}
+	c.Run(t, "a\nb\n", "publish", "q").Want(t, exit.OK)
+	var shown string
+	wait.For(t, "the queue to need attention", func() bool {
+		shown = c.Run(t, "", "queue", "show", "q").Stdout
+		return strings.Contains(shown, "Needs attention: waits for")
+	})
+	if want := "dead-letter queue\n  Consume the full dead-letter queue, or raise its limit.\n  The messages stay"; !strings.Contains(shown, want) {
+		t.Errorf("queue show prints %q, want only the advice %q", shown, want)
+	}
+	c.Run(t, "", "peek", "q").Want(t, exit.Empty, "which has 2 kept dead letters")
+	c.Run(t, "", "get", "q").Want(t, exit.Empty, "only 2 kept dead letters")
+	c.Run(t, "", "queue", "delete", "q").Want(t, exit.OK, "deleted, with 0 messages and 2 kept dead letters")
+}
+
+func TestDeleteTellsOfUnackedMessages(t *testing.T) {
+	t.Parallel()
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	_, ch := clitest.Connect(t, url)
+	c.Run(t, "", "queue", "declare", "q").Want(t, exit.OK)
+	c.Run(t, "a\nb\nc\n", "publish", "q").Want(t, exit.OK)
+	_, _, err := ch.Get("q", false)
+	testsupport.Must(t, err)
+	c.Run(t, "", "queue", "delete", "q").Want(t, exit.OK, "deleted, with 2 messages and 1 unacked message")
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
@@ -12,7 +13,11 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
+
+// keepLimitsVariable sets --keep-limits. "consume --exec" sets it for its command, which may move the message.
+const keepLimitsVariable = "MIRRORMQ_KEEP_LIMITS"
 
 // PublishCommand returns the command "publish".
 func PublishCommand() *cli.Command {
@@ -70,6 +75,10 @@ Examples:
 			&cli.UintFlag{Name: "priority", Usage: "`N` from 1 to 255; 0 sends no priority, which a quorum queue treats as 4"},
 			&cli.BoolFlag{Name: "persistent", Value: true, Usage: "keep messages on disk (--persistent=false: mark them transient)"},
 			&cli.BoolFlag{Name: "mandatory", Value: true, Usage: "fail if no queue takes a message (--mandatory=false: drop it)"},
+			&cli.BoolFlag{
+				Name: "keep-limits", EnvVars: []string{keepLimitsVariable}, DefaultText: "on for the messages of consume and get",
+				Usage: "stop at a full queue, even if it would drop its oldest messages; needs MirrorMQ 0.8.0",
+			},
 			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "count the broker's confirms, and fail on a nack (--confirm=false: do neither)"},
 			&cli.IntFlag{Name: "window", Value: 200, Usage: "allow `N` unconfirmed messages at a time, up to 4000"},
 			&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "give up after `TIME` without a confirm; 0 waits forever"},
@@ -156,6 +165,24 @@ func (p *publisher) publishAll(c *cli.Context, to destination, from source, tota
 		}
 		return err
 	})
+}
+
+// mayPushOut reports whether the user has turned --keep-limits off.
+func mayPushOut(c *cli.Context) bool { return c.IsSet("keep-limits") && !c.Bool("keep-limits") }
+
+// capabilitiesOf asks the broker for its capabilities. It fails if the user has typed --keep-limits in vain.
+func capabilitiesOf(c *cli.Context) (amqp091.Table, error) {
+	s, err := connect(c)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	capabilities := s.capabilities()
+	if capabilities[entry.WithinLimitsCapability] != true && cmdline.IsTyped(c, "keep-limits") && c.Bool("keep-limits") {
+		return nil, exit.Errorf(exit.Refused, "give the queue the overflow mode reject-publish instead",
+			"--keep-limits needs MirrorMQ 0.8.0 on all brokers")
+	}
+	return capabilities, nil
 }
 
 // newPublisher reads the flags that say how to publish.

@@ -284,7 +284,7 @@ func (p *publisher) outcome(settling, sending error) error {
 		return tell(sending)
 	}
 	if n := p.nacked.Load(); n > 0 && p.confirm {
-		return exit.Guessf(exit.Undelivered, "the queue is full (reject-publish) or its group has no majority: see mirrormq status",
+		return exit.Guessf(exit.Undelivered, "the queue is full, or its group has no majority: see mirrormq status",
 			"%s of %s %w", ui.Thousands(n), ui.Plural(p.sent.Load(), "message"), exit.ErrNacked)
 	}
 	return nil

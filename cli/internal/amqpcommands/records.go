@@ -84,13 +84,12 @@ func newRecords(c *cli.Context, to destination, args []string) (r *records, err 
 // start asks the broker for its capabilities, and begins to read. As in bodies.readLines, the goroutine may outlive
 // records.close, until more input arrives.
 func (r *records) start(c *cli.Context) error {
-	s, err := connect(c)
+	capabilities, err := capabilitiesOf(c)
 	if err != nil {
 		return err
 	}
-	capabilities, _ := s.conn.Properties["capabilities"].(amqp091.Table)
-	r.reloads, r.keepsLimits = capabilities[entry.ReloadCapability] == true, capabilities[entry.WithinLimitsCapability] == true
-	s.close()
+	r.reloads = capabilities[entry.ReloadCapability] == true
+	r.keepsLimits = capabilities[entry.WithinLimitsCapability] == true && !mayPushOut(c)
 
 	ctx, stop := context.WithCancel(c.Context)
 	read := make(chan record)

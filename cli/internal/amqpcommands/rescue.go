@@ -26,10 +26,11 @@ const lastReadTime = 100 * time.Millisecond
 // "consume", has given up all that was read. So for a pipe, textInput keeps each byte until its message is confirmed,
 // and a command that fails saves the rest.
 type textInput struct {
-	text    io.Reader // decodes the source
-	isPipe  bool
-	stopped atomic.Bool   // nothing more is read from the source
-	turn    chan struct{} // has an element while text is being read
+	text         io.Reader // decodes the source
+	isPipe       bool
+	mayBeEncoded bool // set until the first read has chosen the decoder
+	source       rawInput
+	turn         chan struct{} // has an element while text is being read
 
 	mu struct {
 		sync.Mutex
@@ -39,31 +40,54 @@ type textInput struct {
 	}
 }
 
-func newTextInput(source io.Reader) *textInput {
+// newBodyInput returns an input that is read as it is.
+func newBodyInput(source io.Reader) *textInput {
 	in := &textInput{isPipe: handover.IsPipe(source), turn: make(chan struct{}, 1)}
-	in.text = savedtext.NewReader(stoppable{source, &in.stopped})
+	in.source.from = source
+	in.text = &in.source
 	return in
 }
 
-// stoppable is a reader that can be made to end early.
-type stoppable struct {
-	source  io.Reader
-	stopped *atomic.Bool
+// newTextInput returns an input that is decoded by its byte-order mark, unless "consume" writes it.
+func newTextInput(source io.Reader) *textInput {
+	in := newBodyInput(source)
+	in.mayBeEncoded = true
+	return in
+}
+
+// rawInput is a reader that can be made to end early, and that notices if "consume" writes to it.
+type rawInput struct {
+	from         io.Reader
+	stopped      atomic.Bool // nothing more is read
+	isHandedOver atomic.Bool // some of the input has left a queue
 }
 
 // errStopped ends the input of a command that has failed. Unlike io.EOF, it doesn't pass for the input's true end.
 var errStopped = errors.New("the command reads no more input")
 
-func (s stoppable) Read(b []byte) (int, error) {
-	if s.stopped.Load() {
+// awaitHandover waits for input, and reports whether "consume" has written any so far.
+func (r *rawInput) awaitHandover() bool {
+	if !r.stopped.Load() && !r.isHandedOver.Load() {
+		r.isHandedOver.Store(handover.AwaitHandover(r.from))
+	}
+	return r.isHandedOver.Load()
+}
+
+func (r *rawInput) Read(b []byte) (int, error) {
+	r.awaitHandover()
+	if r.stopped.Load() { // The wait may have been long.
 		return 0, errStopped
 	}
-	return s.source.Read(b)
+	return r.from.Read(b)
 }
 
 func (in *textInput) Read(b []byte) (int, error) {
 	in.turn <- struct{}{}
 	defer func() { <-in.turn }()
+	if in.mayBeEncoded && !in.source.awaitHandover() {
+		in.text = savedtext.NewReader(in.text)
+	}
+	in.mayBeEncoded = false
 	n, err := in.text.Read(b)
 	if in.isPipe {
 		in.mu.Lock()
@@ -90,9 +114,12 @@ func (in *textInput) forget(message span) {
 // isOneOff reports whether the input can't be read again.
 func (in *textInput) isOneOff() bool { return in != nil && in.isPipe }
 
+// isHandedOver reports whether "consume" writes the input. A nil textInput has none.
+func (in *textInput) isHandedOver() bool { return in != nil && in.source.isHandedOver.Load() }
+
 // unpublished stops the reading, and returns all text that was read and not forgotten.
 func (in *textInput) unpublished() (text []byte) {
-	in.stopped.Store(true)
+	in.source.stopped.Store(true)
 	drained := make(chan struct{})
 	go func() {
 		_, _ = io.Copy(io.Discard, in) // The decoder may hold text. The error is errStopped, or has ended the command.
@@ -118,7 +145,8 @@ func (in *textInput) unpublished() (text []byte) {
 // command's error.
 //
 // After a signal the command still waits for confirms, and a second signal ends it at once. So the input is saved at
-// the first signal, and again at the end. A closed terminal counts as such a signal.
+// the first signal, and again at the end. Until it is saved, further signals are ignored: timeout(1) sends two. A closed
+// terminal counts as such a signal.
 func (in *textInput) guard(c *cli.Context) (end func(failure error)) {
 	if !in.isOneOff() {
 		return func(error) {}
@@ -127,10 +155,16 @@ func (in *textInput) guard(c *cli.Context) (end func(failure error)) {
 	if !signal.Ignored(syscall.SIGHUP) {
 		c.Context, stopListening = signal.NotifyContext(c.Context, syscall.SIGHUP)
 	}
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, os.Interrupt, syscall.SIGTERM)
 	early := make(chan string, 1)
-	cancelEarly := context.AfterFunc(c.Context, func() { early <- in.rescue(c, "") })
+	cancelEarly := context.AfterFunc(c.Context, func() {
+		defer signal.Stop(ignored)
+		early <- in.rescue(c, "")
+	})
 	return func(failure error) {
 		defer stopListening()
+		defer signal.Stop(ignored)
 		if !cancelEarly() {
 			in.rescue(c, <-early)
 		} else if failure != nil {

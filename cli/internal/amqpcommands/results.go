@@ -45,6 +45,12 @@ type dropResult struct {
 	Messages int    `json:"message_count"`
 }
 
+// deleteResult is a deleted queue. Unacked includes the dead letters that it has kept.
+type deleteResult struct {
+	dropResult
+	Unacked uint64 `json:"messages_unacknowledged,omitempty"`
+}
+
 // nameResult names an object that was changed or deleted.
 type nameResult struct {
 	Name  string `json:"name"`

@@ -88,7 +88,7 @@ func (k *consumer) read(ctx, patient context.Context) error {
 	config.Prefetch, config.UntilEnd, config.Flush = cmp.Or(k.prefetch, math.MaxUint16), k.endsWhenEmpty(), k.to.Flush
 	config.Arguments = client.Headers{entry.VisitorKey: true}
 	config.OnMissed = func(messages, next int64) {
-		k.warn("warning: the stream removed %s before offset %d", ui.Plural(messages, "unread message"), next)
+		k.warn("warning: the stream lacks %s before offset %d: removed, or lost to damage", ui.Plural(messages, "unread message"), next)
 	}
 	for r, err := range k.client.Read(ctx, k.queue, config) {
 		if err != nil && isNoStream(err) {

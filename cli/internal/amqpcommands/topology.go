@@ -10,9 +10,11 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/client"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
 )
 
@@ -253,11 +255,21 @@ func deleteQueue(c *cli.Context, name string) error {
 		if gone, err := missing(c, err, dropResult{name, s.vhost, 0}); gone || err != nil {
 			return err
 		}
+		before := &apitypes.Queue{}
+		if !c.Bool("if-empty") { // AMQP's answer leaves out the unacked messages, and the dead letters that wait.
+			before = diagnose.Queue(c, s.vhost, name)
+		}
 		n, err := s.QueueDelete(name, c.Bool("if-unused"), c.Bool("if-empty"), false)
 		if err != nil {
 			return err
 		}
-		return ui.Report(c, dropResult{name, s.vhost, n}, "queue %q deleted, with %s", name, ui.Plural(n, "message"))
+		result, dropped := deleteResult{dropResult: dropResult{name, s.vhost, n}}, ui.Plural(n, "message")
+		if before == nil {
+			dropped += ", not counting any unacked messages or dead letters"
+		} else if before.Unacked > 0 {
+			result.Unacked, dropped = before.Unacked, dropped+" and "+diagnose.Unacked(before)
+		}
+		return ui.Report(c, result, "queue %q deleted, with %s", name, dropped)
 	})
 }
 

@@ -5,11 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -48,8 +50,8 @@ FILE appears only when it is complete. Use - for standard output. A backup conta
 the clients' messages, so protect it like the brokers' disks. --check lists the
 contents of a file, and exits with code 9 if the file is damaged or incomplete.
 
-If no running copy has some messages of a stream, the backup saves the rest, names
-the gap, and exits with code 9. If FILE exists, it writes FILE.with-gaps instead.
+If no running copy can read some messages, the backup saves the rest, names what it
+lacks, and exits with code 9. If FILE exists, it writes FILE.with-gaps instead.
 
 Examples:
    mirrormq backup monday.backup
@@ -110,7 +112,7 @@ func makeBackup(c *cli.Context, path string) error {
 		if err != nil {
 			return err
 		}
-		return reportGaps(c, "the backup", summary.Gaps)
+		return reportGaps(c, "the backup", summary)
 	}
 	var summary *backupfile.Summary
 	write := func(file io.Writer) (err error) {
@@ -118,7 +120,7 @@ func makeBackup(c *cli.Context, path string) error {
 		return err
 	}
 	name := func(target string) string {
-		if _, err := os.Stat(target); len(summary.Gaps) == 0 || errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(target); summary.IsComplete() || errors.Is(err, fs.ErrNotExist) {
 			return target
 		}
 		path = target + gapsSuffix // The earlier backup may have the last replica of the missing messages.
@@ -130,17 +132,33 @@ func makeBackup(c *cli.Context, path string) error {
 	if err := ui.Report(c, summary, "%s: %s", path, inWords(summary)); err != nil {
 		return err
 	}
-	return reportGaps(c, path, summary.Gaps)
+	return reportGaps(c, path, summary)
 }
 
-// reportGaps names a backup's gaps, and returns an error if there are any.
-func reportGaps(c *cli.Context, path string, gaps apitypes.StreamGaps) error {
-	if len(gaps) == 0 {
+// reportGaps names the messages that a backup lacks, and returns an error if there are any.
+func reportGaps(c *cli.Context, path string, s *backupfile.Summary) error {
+	if s.IsComplete() {
 		return nil
 	}
-	warnOfGaps(c, gaps)
-	return exit.Errorf(exit.Damaged, "it can be restored, but keep the earlier backups: they may have the missing messages",
-		"%s has all messages except %s in its streams", path, ui.Plural(len(gaps), "gap"))
+	var missing []string
+	for _, q := range s.Damaged {
+		missing = append(missing, fmt.Sprintf("%s of queue %q in vhost %q", ui.Plural(q.Messages, "damaged message"), q.Name, q.Vhost))
+	}
+	if len(s.Gaps) > 0 {
+		warnOfGaps(c, s.Gaps)
+		missing = append(missing, ui.Plural(len(s.Gaps), "gap")+" in its streams")
+	}
+	hint := "it can be restored, but keep the earlier backups: they may have the missing messages"
+	for _, loss := range s.SetAside {
+		ui.Say(c, "warning: %v", loss)
+	}
+	if len(s.SetAside) > 0 {
+		hint += ". Once you have dealt with a loss, delete the file that its warning names"
+		if len(s.Damaged) == 0 {
+			missing = append(missing, "those that damage has taken")
+		}
+	}
+	return exit.Errorf(exit.Damaged, hint, "%s has all messages except %s", path, strings.Join(missing, ", "))
 }
 
 func warnOfGaps(c *cli.Context, gaps apitypes.StreamGaps) {
@@ -277,7 +295,7 @@ func checkBackup(c *cli.Context, path string) error {
 		return asDamaged(path, err)
 	}
 	if c.Bool("json") {
-		return cmp.Or(ui.PrintJSON(c.App.Writer, summary), reportGaps(c, path, summary.Gaps))
+		return cmp.Or(ui.PrintJSON(c.App.Writer, summary), reportGaps(c, path, summary))
 	}
 	var rows [][]string
 	for _, q := range summary.Queues {
@@ -286,8 +304,8 @@ func checkBackup(c *cli.Context, path string) error {
 	if err := ui.Table(c.App.Writer, []string{"VHOST", "QUEUE", "MESSAGES", "SIZE"}, rows); err != nil {
 		return err
 	}
-	if len(summary.Gaps) > 0 {
-		return reportGaps(c, path, summary.Gaps)
+	if !summary.IsComplete() {
+		return reportGaps(c, path, summary)
 	}
 	ui.Say(c, "%s is intact: %s, made %s by %s of release %s", path, inWords(summary), summary.Created.Local().Format(time.DateTime), summary.Broker, summary.Version)
 	return nil

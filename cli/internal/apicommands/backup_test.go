@@ -88,7 +88,7 @@ func TestABackupWithAGapExitsWithAnErrorAndReplacesNoFile(t *testing.T) {
 	segments, _ := filepath.Glob(filepath.Join(data, "streams", "*", "*", "*.segment"))
 	content, err := os.ReadFile(segments[0])
 	testsupport.Must(t, err)
-	testsupport.Must(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("second"), []byte("sekond"), 1), 0o600))
+	testsupport.Must(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("second"), []byte("sexond"), 1), 0o600))
 
 	const gap = `warning: stream "s" in vhost "/" lacks the offsets 1 to 1`
 	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.Damaged, gap, file+".with-gaps: 2 messages in 1 queue")

@@ -41,7 +41,7 @@ Examples:
    mirrormq policy set cap '.*' --operator --max-length-bytes 1GiB`,
 		Flags: api.Flags(append([]cli.Flag{
 			policyVhostFlag(), yesFlag(),
-			&cli.StringFlag{Name: "apply-to", Usage: "apply to `OBJECTS`: queues, exchanges, all, classic_queues or quorum_queues (default: those that take the settings)"},
+			&cli.StringFlag{Name: "apply-to", Usage: "apply to `OBJECTS`: queues, exchanges, all, classic_queues, quorum_queues or streams (default: those that take the settings)"},
 			&cli.Int64Flag{Name: "priority", Usage: "win over matching policies with a priority below `N`"},
 			&cli.BoolFlag{Name: "operator", Usage: "set an operator policy, which only administrators can change"},
 		}, argflags.Policy.Flags()...)...),
@@ -162,7 +162,7 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 
 // warnOfOverruling names the queues and exchanges that keep other values than the policy sets.
 func warnOfOverruling(ctx context.Context, c *cli.Context, a *api.Client, p *policy) {
-	lines, err := precedence.Warnings(ctx, a, precedence.Policy{Vhost: p.Vhost, Name: p.Name, Operator: p.Operator, Definition: p.Definition})
+	lines, err := precedence.Warnings(ctx, a, precedence.Policy{Vhost: p.Vhost, Name: p.Name, Pattern: p.Pattern, Operator: p.Operator, Definition: p.Definition})
 	if err != nil {
 		ui.Say(c, "warning: cannot tell whether arguments overrule the %s: %v", p.kind(), err)
 	}

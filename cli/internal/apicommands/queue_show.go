@@ -79,11 +79,11 @@ func (q *shownQueue) printState(out *ui.Lines) {
 		{"type", q.Type},
 		{"state", q.State},
 		{"leader", orDash(q.Node)},
-		{"consumers", fmt.Sprint(q.Consumers)},
-		{"ready", ui.Thousands(q.Ready)},
-		{"unacked", ui.Thousands(q.Unacked)},
-		{"delayed", ui.Thousands(q.Delayed)},
-		{"size", bytesize.Format(int64(q.Bytes))},
+		{"consumers", counted(&q.Queue, fmt.Sprint(q.Consumers))},
+		{"ready", counted(&q.Queue, ui.Thousands(q.Ready))},
+		{"unacked", counted(&q.Queue, ui.Thousands(q.Unacked))},
+		{"delayed", counted(&q.Queue, ui.Thousands(q.Delayed))},
+		{"size", counted(&q.Queue, bytesize.Format(int64(q.Bytes)))},
 		{"published", ui.Thousands(q.Stats().Publish.Total)},
 	}
 	if q.QueueStream != nil {
@@ -150,10 +150,15 @@ func (q *shownQueue) printCounts(out *ui.Lines) {
 }
 
 func (q *shownQueue) printAttention(out *ui.Lines) {
-	if q.AttentionDetails == nil {
-		return
+	var findings []apitypes.Attention
+	if q.AttentionDetails != nil {
+		findings = *q.AttentionDetails
 	}
-	for _, a := range *q.AttentionDetails {
+	// The findings come from samples, so they lag behind a new policy.
+	if q.NotMirrored && findingFor(findings, apitypes.ReasonNotMirrored) == nil {
+		findings = append(findings, apitypes.Attention{Reason: apitypes.ReasonNotMirrored, Advice: apitypes.NotMirroredAdvice})
+	}
+	for _, a := range findings {
 		reason := spaced(a.Reason)
 		if a.Reason == apitypes.ReasonWaitsForRoom {
 			reason = "waits for " + awaited(q.WaitsFor.String())

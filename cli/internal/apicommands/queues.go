@@ -99,8 +99,8 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 	for i := range list {
 		q := &list[i]
 		rows = append(rows, []string{
-			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, q.State, ui.Thousands(q.Ready), ui.Thousands(q.Unacked),
-			bytesize.Format(int64(q.Bytes)), fmt.Sprint(q.Consumers),
+			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, q.State, counted(q, ui.Thousands(q.Ready)), counted(q, ui.Thousands(q.Unacked)),
+			counted(q, bytesize.Format(int64(q.Bytes))), counted(q, fmt.Sprint(q.Consumers)),
 			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), orDash(q.Node),
 		})
 	}
@@ -109,7 +109,7 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 		if whole || slices.ContainsFunc(list, func(q apitypes.Queue) bool { return column.value(&q) != 0 }) {
 			header = append(header, column.title)
 			for i := range list {
-				rows[i] = append(rows[i], column.format(column.value(&list[i])))
+				rows[i] = append(rows[i], counted(&list[i], column.format(column.value(&list[i]))))
 			}
 		}
 	}
@@ -120,6 +120,14 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 		}
 	}
 	return append([][]string{header}, rows...)
+}
+
+// counted returns the cell with one of a queue's counts, or a question mark if those are unknown.
+func counted(q *apitypes.Queue, cell string) string {
+	if q.CountsUnknown {
+		return "?"
+	}
+	return cell
 }
 
 // printColumns prints the columns with the given titles, in that order. The table's first row is the header.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -120,4 +121,16 @@ func TestHeldKeysAndTimeoutsAreListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantEnd(`LEADER +TIMEOUTS\n.* b1 +1\n`)
+}
+
+func TestUnknownCountsAreNoZeros(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `[{"vhost":"/","name":"q","state":"minority","counts_unknown":true},{"vhost":"/","name":"r","state":"running"}]`)
+	}))
+	defer server.Close()
+	table := clitest.Run(t, "", "queues", "--columns", "name,ready,unacked,consumers", "--api", server.URL).Want(t, exit.OK).Stdout
+	if got, want := strings.Join(strings.Fields(table), " "), "NAME READY UNACKED CONSUMERS q ? ? ? r 0 0 0"; got != want {
+		t.Errorf("got the table %q, want %q", got, want)
+	}
 }

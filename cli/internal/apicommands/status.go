@@ -65,6 +65,8 @@ type statusAnswer struct {
 	LinksDown []apitypes.Link `json:"links_down,omitempty"`
 	// WaitsForRoom is nil unless some queues keep messages for which other queues have no room.
 	WaitsForRoom *apitypes.Attention `json:"waits_for_room,omitempty"`
+	// NotMirrored is nil unless some queues are in one broker's memory, although new ones would be replicated.
+	NotMirrored *apitypes.Attention `json:"not_mirrored,omitempty"`
 	// NotReady says why a broker that has no cluster yet waits, and how to go on.
 	NotReady string `json:"not_ready,omitempty"`
 }
@@ -104,7 +106,9 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	}
 	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
-	v.raw.WaitsForRoom = fetchWaitingQueues(ctx, a)
+	findings := fetchFindings(ctx, a)
+	v.raw.WaitsForRoom = findingFor(findings, apitypes.ReasonWaitsForRoom)
+	v.raw.NotMirrored = findingFor(findings, apitypes.ReasonNotMirrored)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new replica.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
@@ -158,7 +162,8 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 		}
 		printMQTT(p, ui.StyleOf(w), v.raw.MQTT)
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
-		printWaitingQueues(p, ui.StyleOf(w), v.raw.WaitsForRoom)
+		printFinding(p, ui.StyleOf(w), v.raw.WaitsForRoom)
+		printFinding(p, ui.StyleOf(w), v.raw.NotMirrored)
 		err = p.Err
 	}
 	if err != nil {
@@ -202,13 +207,16 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 		p.Line("")
 		p.Line("%s  %s", s.Bold("Broker "+n.Name), state)
 		p.Line("Memory       %s used, publishers are blocked at %s%s", bytesize.Format(n.MemoryUsed), bytesize.Format(n.MemoryLimit), textIf(n.MemoryAlarm, alarm))
-		p.Line("Disk         %s free, publishers are blocked at %s%s", bytesize.Format(n.DiskFree), bytesize.Format(n.DiskFreeLimit), textIf(n.DiskAlarm, alarm))
+		diskAlarm := textIf(n.DiskAlarm, alarm+textIf(n.DiskShortage != "", ", because "+n.DiskShortage))
+		p.Line("Disk         %s free, publishers are blocked at %s%s", bytesize.Format(n.DiskFree), bytesize.Format(n.DiskFreeLimit), diskAlarm)
 		if n.Log != nil {
 			p.Line("Log          %s on disk, %s live, %s, %s", bytesize.Format(n.Log.DiskBytes), bytesize.Format(n.Log.LiveBytes),
 				ui.Plural(n.Log.Segments, "segment"), ui.Plural(n.Log.Fsyncs, "fsync"))
 		}
 		if n.Log != nil && n.Log.StreamBytes > 0 {
 			p.Line("Streams      %s on disk", bytesize.Format(n.Log.StreamBytes))
+		}
+		if n.Log != nil {
 			printGaps(p, s, n.Log)
 		}
 		if len(n.Groups) == 0 || cluster != nil {
@@ -226,8 +234,11 @@ func printStatus(w io.Writer, o *apitypes.Overview, missing []string, nodes []ap
 	return p.Err
 }
 
-// printGaps prints the gaps in a broker's streams.
+// printGaps prints the messages that a broker has set aside, and the gaps in its streams.
 func printGaps(p *ui.Lines, s ui.Style, log *apitypes.Log) {
+	for _, loss := range log.SetAside {
+		p.Line("             %s", s.Alarm("DAMAGED: "+loss.String()))
+	}
 	if log.StreamMissing > 0 {
 		p.Line("             %s", s.Alarm("DAMAGED: no running replica has "+ui.Plural(log.StreamMissing, "message")))
 	}

@@ -35,12 +35,16 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	} else if !hasMajority(v) {
 		p.Line("%s", s.Alarm("No majority can be reached from here: nothing is confirmed"))
 	}
+	if v.Lost != nil {
+		p.Line("Lost         %s", s.Alarm(v.Lost.Advice))
+	}
 	if v.Paused {
 		p.Line("%s", s.Alarm(pausedText(v)))
 	}
 	for _, line := range describeHealth(v) {
 		p.Line("Health       %s", s.Alarm(line))
 	}
+	printClocks(p, s, v)
 	if names := onLoopback(v); len(names) > 0 {
 		p.Line("%s", s.Alarm("Other machines can't reach the loopback address of "+strings.Join(names, ", ")+": change it in --backbone or --cluster"))
 	}
@@ -277,4 +281,17 @@ func ago(now, then time.Time) string {
 		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
 	}
 	return fmt.Sprintf("%dd%dh", d/(24*time.Hour), d%(24*time.Hour)/time.Hour)
+}
+
+// printClocks names the brokers whose wall clocks differ from the others'.
+func printClocks(p *ui.Lines, s ui.Style, v *apitypes.Cluster) {
+	for _, b := range v.Brokers {
+		ahead, direction := time.Duration(b.ClockAhead)*time.Millisecond, "ahead of"
+		if ahead < 0 {
+			direction = "behind"
+		}
+		if ahead != 0 {
+			p.Line("Clock        %s", s.Alarm(fmt.Sprintf("%s is %v %s the others: set it by NTP", b.Name, ahead.Abs(), direction)))
+		}
+	}
 }

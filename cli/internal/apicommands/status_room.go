@@ -10,31 +10,38 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
-// maxWaitingQueues limits how many queues get a line that says what they wait for.
-const maxWaitingQueues = 10
+// maxShownQueues limits how many queues of a finding get a line.
+const maxShownQueues = 10
 
-// fetchWaitingQueues returns the finding for the queues that wait for room, or nil. It ignores errors, because
-// RabbitMQ lacks the route.
-func fetchWaitingQueues(ctx context.Context, a *api.Client) *apitypes.Attention {
-	var findings []apitypes.Attention
+// fetchFindings returns the findings that need attention. It ignores errors, because RabbitMQ lacks the route.
+func fetchFindings(ctx context.Context, a *api.Client) (findings []apitypes.Attention) {
 	if a.Get(ctx, "attention", &findings) != nil {
 		return nil
 	}
+	return findings
+}
+
+// findingFor returns the finding with the given reason, or nil.
+func findingFor(findings []apitypes.Attention, reason string) *apitypes.Attention {
 	for i := range findings {
-		if findings[i].Reason == apitypes.ReasonWaitsForRoom {
+		if findings[i].Reason == reason {
 			return &findings[i]
 		}
 	}
 	return nil
 }
 
-// describeWaitingQueues returns a line for each queue of the finding, up to a limit. The finding may be nil.
-func describeWaitingQueues(finding *apitypes.Attention, limit int) (lines []string) {
+// describeQueues returns a line for each queue that waits or is not mirrored, up to a limit. The finding may be nil.
+func describeQueues(finding *apitypes.Attention, limit int) (lines []string) {
 	if finding == nil {
 		return nil
 	}
 	for _, c := range finding.Cases[:min(len(finding.Cases), limit)] {
-		lines = append(lines, ui.VisibleCell(fmt.Sprintf("queue '%s' in vhost '%s' waits for %s", c.Queue, c.Vhost, awaited(c.Cause))))
+		trouble := "waits for " + awaited(c.Cause)
+		if finding.Reason == apitypes.ReasonNotMirrored {
+			trouble = "is not mirrored"
+		}
+		lines = append(lines, ui.VisibleCell(fmt.Sprintf("queue '%s' in vhost '%s' %s", c.Queue, c.Vhost, trouble)))
 	}
 	if more := finding.Count - len(lines); more > 0 {
 		lines = append(lines, "… and "+ui.Plural(more, "more queue"))
@@ -51,17 +58,19 @@ func awaited(shortage string) string {
 		return "disk space"
 	case figures.LacksTargetRoom.String():
 		return "room in a full dead-letter queue"
+	case figures.LacksTarget.String():
+		return "a queue that takes its dead letters"
 	}
 	return "room"
 }
 
-// printWaitingQueues prints a paragraph about the queues that wait for room, if there are any.
-func printWaitingQueues(p *ui.Lines, s ui.Style, finding *apitypes.Attention) {
+// printFinding prints a paragraph about the queues of a finding, which may be nil.
+func printFinding(p *ui.Lines, s ui.Style, finding *apitypes.Attention) {
 	if finding == nil {
 		return
 	}
 	p.Line("")
-	for _, line := range describeWaitingQueues(finding, maxWaitingQueues) {
+	for _, line := range describeQueues(finding, maxShownQueues) {
 		p.Line("%s", s.Alarm(line))
 	}
 	p.Line("%s", finding.Advice)

@@ -11,7 +11,9 @@ import (
 )
 
 func TestQueueShowSaysWhatTheQueueWaitsFor(t *testing.T) {
-	for cause, want := range map[string]string{"memory": "memory", "disk": "disk space", "target_full": "room in a full dead-letter queue"} {
+	for cause, want := range map[string]string{
+		"memory": "memory", "disk": "disk space", "target_full": "room in a full dead-letter queue", "no_target": "a queue that takes its dead letters",
+	} {
 		var q shownQueue
 		if err := api.Decode([]byte(`{"waits_for":"`+cause+`","attention_details":[{"reason":"waits_for_room"}]}`), &q); err != nil {
 			t.Fatal(err)
@@ -33,7 +35,7 @@ func TestStatusSaysWhichQueuesWaitAndForWhat(t *testing.T) {
 		"queue 'a' in vhost '/' waits for memory", "queue 'b' in vhost '/' waits for disk space",
 		"queue 'c' in vhost 'shop' waits for room in a full dead-letter queue", "… and 3 more queues",
 	}
-	if got := describeWaitingQueues(finding, 3); !slices.Equal(got, want) {
+	if got := describeQueues(finding, 3); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -207,3 +207,14 @@ func TestTransferPrintsTheBrokersResponse(t *testing.T) {
 	clitest.Run(t, "", "transfer", "x", "b3").Want(t, exit.Usage, `"x" is not a group number`)
 	clitest.Run(t, "", "transfer", "1").Want(t, exit.Usage, "a broker's name")
 }
+
+func TestStatusGivesTheReasonOfADiskAlarm(t *testing.T) {
+	node := apitypes.Node{Name: "b1", DiskAlarm: true, DiskShortage: "/data/log has 0 free inodes, and needs 40"}
+	var out strings.Builder
+	if err := printStatus(&out, &apitypes.Overview{Node: "b1"}, nil, []apitypes.Node{node}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if want := "ALARM: publishers are blocked, because " + node.DiskShortage; !strings.Contains(out.String(), want) {
+		t.Errorf("got\n%s\nwant %q in it", out.String(), want)
+	}
+}

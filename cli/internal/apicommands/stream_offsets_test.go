@@ -20,12 +20,12 @@ func TestANamedReaderFollowsTheOperatorsChanges(t *testing.T) {
 	run("consume s --reader n").WantMessages(t, "b\nc\nd\n")
 	run("stream set-offset s n first").Want(t, exit.OK)
 	run("stream cut s 4").Want(t, exit.OK)
-	run("consume s --reader n").WantMessages(t, "").Want(t, exit.OK, "removed 4 unread messages")
+	run("consume s --reader n").WantMessages(t, "").Want(t, exit.OK, "lacks 4 unread messages")
 	run("publish s e").Want(t, exit.OK)
 	if got := strings.Join(strings.Fields(run("stream offsets s").Stdout), " "); got != "NAME OFFSET LAG MISSED n -1 1 4" {
 		t.Errorf("got %q, want a lag of 1 and 4 missed messages", got)
 	}
-	run("consume s --reader n").WantMessages(t, "e\n").Want(t, exit.OK, "removed 4 unread messages")
+	run("consume s --reader n").WantMessages(t, "e\n").Want(t, exit.OK, "lacks 4 unread messages")
 	run("stream delete-offset s n").Want(t, exit.OK)
 	run("stream delete-offset s n").Want(t, exit.NotFound)
 	if r := run("consume s --reader n").WantMessages(t, "e\n"); strings.Contains(r.Stderr, "warning") {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
-	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -49,18 +48,6 @@ func OfCluster(c *cli.Context) *Cause {
 			return found, true
 		}
 		return cause, true
-	})
-}
-
-// OfEmptyQueue returns the delayed messages as the cause why a queue has no ready one. It returns nil if
-// there are none, or if the HTTP API doesn't tell. REQUIRES: the command has asked for its brokers.
-func OfEmptyQueue(c *cli.Context, vhost, queue string) *Cause {
-	return ask(c.Context, brokerurl.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
-		var q apitypes.Queue
-		if a.Get(ctx, api.QueuePath(vhost, queue), &q) != nil || q.Delayed == 0 {
-			return nil, true
-		}
-		return &Cause{Text: ui.Plural(q.Delayed, "delayed message"), Hint: "see " + ui.CommandLine("delayed list", vhost, []string{queue})}, true
 	})
 }
 
@@ -115,6 +102,9 @@ func leaderless(v *apitypes.Cluster, down []string) *Cause {
 	text := "group " + groups[0] + " has no leader"
 	if len(groups) > 1 {
 		text = "groups " + strings.Join(groups, ", ") + " have no leader"
+	}
+	if v.Lost != nil {
+		return &Cause{Text: text, Hint: v.Lost.Advice}
 	}
 	away := strings.Join(slices.DeleteFunc(slices.Clone(down), func(name string) bool { return !slices.Contains(needed, name) }), ", ")
 	if away == "" {

@@ -50,9 +50,9 @@ func IsFile(w io.Writer) bool {
 	return mode.IsRegular()
 }
 
-// IsPipe reports whether r is a pipe or a socket, whose writer may give up all that is read.
-func IsPipe(r io.Reader) bool {
-	_, mode := modeOf(r)
+// IsPipe reports whether a reader or a writer is a pipe or a socket, whose writer may give up all that is read.
+func IsPipe(end any) bool {
+	_, mode := modeOf(end)
 	return mode&(fs.ModeNamedPipe|fs.ModeSocket) != 0
 }
 

@@ -1,6 +1,9 @@
 package handover
 
 import (
+	"errors"
+	"io"
+	"io/fs"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -28,3 +31,20 @@ func capacityOf(fd int) int {
 
 // setCapacity fails for a socket, for a pipe that holds more, and above the user's limit. That only costs time.
 func setCapacity(fd, bytes int) { _, _ = unix.FcntlInt(uintptr(fd), unix.F_SETPIPE_SZ, bytes) }
+
+// AwaitHandover waits until r can be read, and reports whether an Output has written that input. It tells so by the
+// capacity of the pipe, which an Output keeps until its message is read.
+func AwaitHandover(r io.Reader) bool {
+	f, mode := modeOf(r)
+	if mode&fs.ModeNamedPipe == 0 {
+		return false
+	}
+	readable := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLIN}}
+	for {
+		if _, err := unix.Poll(readable, -1); !errors.Is(err, unix.EINTR) {
+			break // The read reports any other error.
+		}
+	}
+	capacity := capacityOf(int(f.Fd()))
+	return capacity == os.Getpagesize() || capacity == widePipe
+}

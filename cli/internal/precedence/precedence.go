@@ -35,6 +35,7 @@ func PolicyWins(queueType, key, declared, set string) bool {
 // Policy identifies a policy that has just been set.
 type Policy struct {
 	Vhost, Name string
+	Pattern     string
 	Operator    bool
 	Definition  json.RawMessage
 }
@@ -79,7 +80,8 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 	if remedy && !p.Operator { // An operator policy is only meant as an upper bound.
 		lines = append(lines, "to get rid of a queue's argument, "+ReplaceHint)
 	}
-	return lines, nil
+	unmirrored, err := p.unmirrored(ctx, a, definition)
+	return append(lines, unmirrored...), err
 }
 
 // objects returns the policy's queues or exchanges. It asks for none if they have no argument for any of its keys.

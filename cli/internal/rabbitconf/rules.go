@@ -128,6 +128,7 @@ var rules = slices.Concat(protocolRules, []rule{
 	{key: "loopback_users", do: remoteGuest("none")},
 	{key: "loopback_users.guest", do: remoteGuest("false")},
 	{key: "loopback_users.*", do: loopbackUser},
+	{key: "nearby_guest", do: nearbyGuest},
 	{key: "load_definitions", do: definitionsPath},
 	{key: "management.load_definitions", do: definitionsPath},
 	{key: "definitions.local.path", do: definitionsPath},

@@ -19,6 +19,16 @@ func remoteGuest(value string) func(*translator, Setting) {
 	}
 }
 
+// nearbyGuest handles the default of the image that replaces RabbitMQ's. A user's own loopback_users win over it.
+func nearbyGuest(t *translator, s Setting) {
+	switch value, problem := boolean(s.Value); {
+	case problem != "":
+		t.warn(s, problem)
+	case t.values["loopback_users.guest"] == "" && t.values["loopback_users"] != "none":
+		t.set("nearby-guest", value, s, "")
+	}
+}
+
 // loopbackUser handles another user than guest in loopback_users. As in RabbitMQ, only the value true restricts
 // the user, and "loopback_users = none" lifts all restrictions.
 func loopbackUser(t *translator, s Setting) {

@@ -54,7 +54,9 @@ func (k policyKind) set(ctx context.Context, x *ctl, args []string) error {
 		"pattern": args[1], "definition": json.RawMessage(args[2]), "priority": n, "apply-to": cmp.Or(x.options["apply-to"], "all"),
 	})
 	if err == nil {
-		x.warnOfOverruling(ctx, precedence.Policy{Vhost: x.vhost(), Name: args[0], Operator: k == operatorPolicies, Definition: json.RawMessage(args[2])})
+		x.warnOfOverruling(ctx, precedence.Policy{
+			Vhost: x.vhost(), Name: args[0], Pattern: args[1], Operator: k == operatorPolicies, Definition: json.RawMessage(args[2]),
+		})
 	}
 	return asInvalid(ifNotFound(err, exitUnavailable, "Virtual host %s does not exist", x.vhost()))
 }

@@ -48,6 +48,8 @@ func checkServing(c *cli.Context, config broker.Config, left []rabbitconf.Left) 
 	}
 	if config.RemoteGuest {
 		lines = append(lines, [2]string{"guest", "can log in from other hosts"})
+	} else if config.NearbyGuest {
+		lines = append(lines, [2]string{"guest", "can log in from other hosts of this machine's private networks"})
 	}
 	if len(config.Logins) > 0 {
 		logins, _ := loginconf.Parse(config.Logins)

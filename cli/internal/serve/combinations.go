@@ -19,6 +19,7 @@ func refuseUnused(c *cli.Context, config *broker.Config) error {
 	return cmp.Or(
 		cmdline.OnlyIf(c, config.Fsync == "interval", "--fsync interval", "fsync-interval"),
 		cmdline.OnlyIf(c, config.AMQPS != "" || config.AdvertiseAMQPS == "-", "--amqps", "advertise-amqps"),
+		cmdline.OnlyIf(c, !config.RemoteGuest, "--remote-guest=false", "nearby-guest"),
 		cmdline.OnlyIf(c, len(config.CORSOrigins) > 0, "--cors-origins", "cors-max-age"),
 		cmdline.OnlyIf(c, config.HTTP != "-" || config.HTTPS != "", "--http or --https", "http-path-prefix", "http-session-time", "hsts", "cors-origins"),
 		cmdline.OnlyIf(c, mayEnable(config.EventExchange), "--event-exchange", "event-vhost", "event-protocol"),

@@ -27,22 +27,19 @@ func killedAfterConfirms(t *testing.T) string {
 	return left
 }
 
-func TestASingleBrokerNoticesAFlippedBitInItsLastMessage(t *testing.T) {
+func TestASingleBrokerCorrectsAFlippedBitInItsLastMessage(t *testing.T) {
 	data := killedAfterConfirms(t)
 	segment := filepath.Join(data, "log", "wal", "00000000000000000001")
 	content, err := os.ReadFile(segment)
 	testsupport.Must(t, err)
 	content[bytes.Index(content, []byte("the last message"))] ^= 1
 	testsupport.Must(t, os.WriteFile(segment, content, 0o600))
-	clitest.Run(t, "", "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "-").
-		Want(t, exit.Damaged, segment, "although the log was synced up to record")
-	clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged)
+	clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged, "hint: start the broker")
 
-	// The manual's way to go on without the damaged end.
-	testsupport.Must(t, os.Remove(filepath.Join(data, "log", "synced")))
 	s := clitest.ServeAt(t, data)
-	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).WantMessages(t, "first\n").Want(t, exit.OK)
+	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).WantMessages(t, "first\nthe last message\n").Want(t, exit.OK)
 	s.End(t)
+	clitest.Run(t, "", "log", "verify", data).Want(t, exit.OK)
 }
 
 func TestASingleBrokerNoticesThatItsLogIsGone(t *testing.T) {
@@ -62,4 +59,57 @@ func TestLostEntriesHaveAnExitCodeAndARemedy(t *testing.T) {
 func TestALostBrokerIsNotToldToVoteAcrossTheSites(t *testing.T) {
 	_, hint := startAdvice(broker.ErrLost)
 	testsupport.ExpectText(t, "the hint", hint, "--standby")
+}
+
+func TestASingleBrokerRefusesToStartWithoutItsStreams(t *testing.T) {
+	data, away := t.TempDir(), filepath.Join(t.TempDir(), "streams")
+	streams := filepath.Join(data, "streams")
+	s := clitest.ServeAt(t, data)
+	clitest.Run(t, "", "queue", "declare", "s", "--type", "stream", "--url", s.AMQP).Want(t, exit.OK)
+	clitest.Run(t, "", "publish", "s", "first", "--url", s.AMQP).Want(t, exit.OK)
+	s.End(t)
+	expectRefusal := func() {
+		t.Helper()
+		clitest.Run(t, "", "serve", "--data", data, "--amqp", "127.0.0.1:0", "--http", "-").
+			Want(t, exit.Damaged, "a stream's files are missing from "+streams, broker.LostStreamsFile)
+	}
+	testsupport.Must(t, os.Rename(streams, away))
+	expectRefusal()
+	testsupport.Must(t, os.Rename(away, streams))
+	s = clitest.ServeAt(t, data)
+	clitest.Run(t, "", "consume", "s", "--offset", "first", "--url", s.AMQP).WantMessages(t, "first\n")
+	s.End(t)
+
+	testsupport.Must(t, os.RemoveAll(streams))
+	testsupport.Must(t, os.WriteFile(filepath.Join(data, broker.LostStreamsFile), nil, 0o600))
+	clitest.ServeAt(t, data).End(t)
+	s = clitest.ServeAt(t, data)
+	clitest.Run(t, "", "publish", "s", "second", "--url", s.AMQP).Want(t, exit.OK)
+	clitest.Run(t, "", "consume", "s", "--offset", "first", "--url", s.AMQP).WantMessages(t, "second\n")
+	s.End(t)
+
+	testsupport.Must(t, os.RemoveAll(streams))
+	testsupport.Must(t, os.Mkdir(streams, 0o700)) // a mount point
+	expectRefusal()
+}
+
+func TestABackupReplacesNoFileWhileALossIsNamed(t *testing.T) {
+	data, file := killedAfterConfirms(t), filepath.Join(t.TempDir(), "nightly")
+	segment := filepath.Join(data, "log", "wal", "00000000000000000001")
+	content, err := os.ReadFile(segment)
+	testsupport.Must(t, err)
+	testsupport.Must(t, os.WriteFile(segment, bytes.Replace(content, []byte("the last message"), make([]byte, 16), 1), 0o600))
+	testsupport.Must(t, os.WriteFile(file, []byte("earlier"), 0o600))
+
+	_, api := clitest.StartBrokerIn(t, data)
+	if r := clitest.Run(t, "", "status", "--api", api); !strings.Contains(r.Stdout, "DAMAGED") {
+		t.Errorf("status prints\n%s\nwant DAMAGED in it", r.Stdout)
+	}
+	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.Damaged, file+".with-gaps: 1 message", "a part of the log was unreadable")
+	clitest.Run(t, "", "backup", "-", "--queue", "q", "--api", api).Want(t, exit.Damaged)
+	if kept, err := os.ReadFile(file); string(kept) != "earlier" {
+		t.Errorf("the earlier file has %.20q (error: %v), want it unchanged", kept, err)
+	}
+	testsupport.Must(t, os.RemoveAll(filepath.Join(data, "log", "damaged")))
+	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.OK)
 }

@@ -228,6 +228,7 @@ func seedFlags() []cli.Flag {
 	}
 	return []cli.Flag{
 		&cli.BoolFlag{Name: "remote-guest", EnvVars: envName("remote-guest"), Usage: "let guest log in from other hosts"},
+		&cli.BoolFlag{Name: "nearby-guest", EnvVars: envName("nearby-guest"), Usage: "let guest log in from this machine's own private networks, such as a container's"},
 		&cli.BoolFlag{Name: "no-guest", EnvVars: envName("no-guest"), Usage: "at the first start, remove guest, unless --load-definitions defines that user"},
 		text("guest-password", "guest", "give guest this `PASSWORD`; use the environment variable, because other users can see the command line"),
 		text("default-vhost", "/", "create the vhost `NAME` in place of /"),
@@ -291,7 +292,7 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		Backbone: c.String("backbone"), NATS: c.String("nats"), NATSCreds: c.String("nats-creds"), NATSNKey: c.String("nats-nkey"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),
 		PauseMinority: givenBool(c, "pause-minority"), MemoryQueueGrace: c.Duration("memory-queue-grace"), UnackedGrace: c.Duration("unacked-grace"),
-		RemoteGuest: c.Bool("remote-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
+		RemoteGuest: c.Bool("remote-guest"), NearbyGuest: c.Bool("nearby-guest"), DefaultDeliveryLimit: c.Int("default-delivery-limit"),
 		DefaultQueueType: cmdline.Keyword(c, "default-queue-type"), ClusterName: c.String("cluster-name"),
 		Founders: cmdline.Keyword(c, "founders"), Discover: c.String("discover"), ClusterSize: c.Int("cluster-size"),
 		Seed: broker.Seed{

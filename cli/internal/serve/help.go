@@ -17,7 +17,7 @@ var Help = help.Layout{
 		}},
 		{Title: "Network partitions", Flags: []string{"pause-minority", "memory-queue-grace", "unacked-grace"}},
 		{Title: "First user and vhost", Flags: []string{
-			"admin-user", "admin-password-file", "admin-password", "remote-guest", "no-guest", "guest-password",
+			"admin-user", "admin-password-file", "admin-password", "remote-guest", "nearby-guest", "no-guest", "guest-password",
 			"default-vhost", "default-tags", "default-configure", "default-write", "default-read",
 		}},
 		{Title: "TLS for clients", Flags: []string{

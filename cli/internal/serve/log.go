@@ -94,16 +94,20 @@ func logError(err error) error {
 		return exit.Errorf(exit.Failure, "stop the broker first, or look at a copy", "%w", err)
 	case errors.As(err, &damaged):
 		return exit.Errorf(exit.Damaged, damagedHint, "%w", err)
+	case errors.Is(err, broker.ErrStreamsMissing):
+		return exit.Errorf(exit.Damaged, damageHint(err), "%w", err)
 	case errors.Is(err, os.ErrNotExist):
 		return exit.Errorf(exit.NotFound, "name the directory that was passed to mirrormq serve --data", "%w", err)
 	}
 	return err
 }
 
-const damagedHint = "keep this directory; if the broker has mirrors, start the broker with an empty --data directory and refill it with mirrormq replace; " +
-	`otherwise restore a copy of the directory, or see "The log is damaged" under "Troubleshooting" in the manual`
+const damagedHint = "keep this directory; if its mirrors are sound, start the broker with an empty --data directory and refill it with mirrormq replace; " +
+	`otherwise save its sound messages with mirrormq recover, or restore a copy of the directory: see "The log is damaged" under "Troubleshooting" in the manual`
 
-const damagedStreamHint = "delete the damaged files and start the broker: it rebuilds an index, and fetches a segment from a mirror. Without a mirror, or if mirrormq status shows a gap, keep a damaged segment, or restore a backup"
+const repairHint = "start the broker: it repairs most damage, or sets only the damaged messages aside. If it refuses to start, " + damagedHint
+
+const damagedStreamHint = "keep these files, and start the broker: it repairs what it can when a reader gets there, and mirrormq status then shows any gap"
 
 // recordView is a record as JSON.
 type recordView struct {
@@ -178,7 +182,7 @@ func logVerify(c *cli.Context) error {
 	if err != nil {
 		return logError(err)
 	}
-	data, hint := filepath.Join(dir, ".."), damagedHint
+	data, hint := filepath.Join(dir, ".."), repairHint
 	streams, err := broker.VerifyStreams(data, report.States)
 	if err != nil {
 		return logError(err)

@@ -4,14 +4,14 @@ import (
 	"bufio"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"slices"
+	"os"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/broker"
+	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
@@ -19,47 +19,83 @@ import (
 	"github.com/mirrormq/mirrormq/log"
 )
 
-// RecoverCommand returns the command "recover".
-func RecoverCommand() *cli.Command {
+// RecoverCommand returns the command "recover". The argument is its action without --data, for a running cluster.
+func RecoverCommand(running cli.ActionFunc) *cli.Command {
 	return &cli.Command{
 		Name:      "recover",
-		Usage:     "rebuild a cluster that has lost its majority",
+		Usage:     "go on after a group or the cluster has lost its majority",
 		ArgsUsage: "[OTHER…]",
-		Description: `A cluster that has lost the majority of its brokers confirms nothing. If the lost
-brokers won't come back, a surviving broker can start a new cluster from its own
-data. Stop the broker, run this command to change its data, and start it as before.
-Other brokers then join with mirrormq serve --join and an empty data directory. The
-old members are excluded for good; their data is not changed.
+		Description: `While most brokers run, the command lets each group without a majority go on from
+its most complete replica. It shows what may be missing, and asks. The other groups
+keep working. The lost brokers rejoin once they start with empty data directories.
 
-A single broker may lack messages that a majority confirmed, so choose the survivor
-with the most data. To compare the survivors, save the output of --json on each of
-them, and pass those files as arguments.
+If most brokers are lost, stop the survivors, and give one's directory as --data. It
+becomes a new cluster: start it as before, and let others join it with mirrormq serve
+--join. Give the other survivors' directories, or copies of them, as arguments: each
+group is taken from the most complete one. An argument may also be the output of
+--data DIR --json on another survivor, which only shows whether that one has more.
 
 Examples:
-   mirrormq recover --data /var/lib/mirrormq --json > b3.json       # on b3
-   mirrormq recover --data /var/lib/mirrormq b3.json                # on b1`,
-		Flags: []cli.Flag{
+   mirrormq recover --url 10.0.0.7 --dry-run
+   mirrormq recover --data /var/lib/mirrormq /mnt/b3`,
+		Flags: api.SlowFlags(30*time.Second, // The API responds within 20 seconds.
+			&cli.BoolFlag{Name: "dry-run", Usage: "only show what may be missing"},
+			&cli.BoolFlag{Name: "force", Usage: "go on although brokers that are down, or other directories, may have more"},
+			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation; with --data, use --confirm"},
 			&cli.StringFlag{Name: "data", Usage: "the stopped broker's data directory `DIR`"},
 			&cli.StringFlag{Name: "name", Usage: "the broker's `NAME`, if its data directory doesn't record it"},
 			&cli.StringFlag{Name: "backbone", Usage: "`ADDRESS` at which others will reach the broker: HOST:PORT", DefaultText: "as before"},
-			&cli.StringFlag{Name: "confirm", Usage: "skip the prompt by giving the cluster's `NAME`"},
-			&cli.BoolFlag{Name: "json", Usage: "print a summary of the broker's data, and change nothing"},
+			&cli.StringFlag{Name: "confirm", Usage: "skip the prompt by giving the cluster's `NAME`"}),
+		Action: func(c *cli.Context) error {
+			if err := checkRecoverFlags(c); err != nil {
+				return err
+			}
+			if c.IsSet("data") {
+				return recoverCluster(c)
+			}
+			return running(c)
 		},
-		Action: recoverCluster,
 	}
 }
 
-func recoverCluster(c *cli.Context) error {
-	if c.String("data") == "" {
-		return exit.Usagef("needs --data DIR, the data directory of a stopped broker")
-	}
-	if err := cmdline.Excludes(c, "json", "confirm", "backbone"); err != nil {
+func checkRecoverFlags(c *cli.Context) error {
+	if err := cmdline.NotEmpty(c, "data"); err != nil {
 		return err
+	}
+	if !c.IsSet("data") {
+		if c.NArg() > 0 {
+			return exit.Usagef("%q needs --data DIR, the data directory of a stopped broker", c.Args().First())
+		}
+		return cmdline.OnlyIf(c, false, "--data", "name", "backbone", "confirm")
 	}
 	if c.Bool("json") && c.NArg() > 0 {
 		return exit.Usagef("--json describes only this broker, and can't be combined with the file %q", c.Args().First())
 	}
-	if err := reviewRecovery(c); err != nil || c.Bool("json") {
+	if err := cmdline.Excludes(c, "data", "url", "api", "timeout", "yes"); err != nil {
+		return err
+	}
+	return cmdline.Excludes(c, "json", "confirm", "backbone")
+}
+
+// otherSurvivor is an argument of the command. Only a directory has data to take.
+type otherSurvivor struct {
+	*broker.Survivor
+	isDirectory bool
+}
+
+func recoverCluster(c *cli.Context) error {
+	others, err := readSurvivors(c.Args().Slice())
+	defer func() {
+		for _, o := range others {
+			if o.isDirectory {
+				_ = o.Close()
+			}
+		}
+	}()
+	if err != nil {
+		return err
+	}
+	if err := reviewRecovery(c, others); err != nil || c.Bool("json") || c.Bool("dry-run") {
 		return err
 	}
 	s, err := openSurvivor(broker.OpenSurvivor, c.String("data"), c.String("name"))
@@ -67,15 +103,24 @@ func recoverCluster(c *cli.Context) error {
 		return err
 	}
 	defer func() { _ = s.Close() }()
+	for _, o := range others {
+		if !o.isDirectory {
+			continue
+		}
+		if err := s.Adopt(o.Survivor); err != nil {
+			return exit.Errorf(exit.Failure, "repair the cause and run this command again before you start the broker", "%w", err)
+		}
+	}
 	if err := s.Begin(c.String("backbone")); err != nil {
-		return exit.Errorf(exit.Failure, "repair the cause and run this command again before you start the broker", "%w", err)
+		return exit.Errorf(exit.Failure, "repair the cause and run this command again, without other survivors, before you start the broker", "%w", err)
 	}
 	ui.Say(c, "%s is a cluster of its own now: start it as before, and let others join it with mirrormq serve --join", s.Broker)
 	return nil
 }
 
-// reviewRecovery shows what the survivor has, and changes no file. Without --json, it fails unless the operator confirms.
-func reviewRecovery(c *cli.Context) error {
+// reviewRecovery shows what the survivors have, and changes no file. Without --json or --dry-run, it fails unless the
+// operator confirms.
+func reviewRecovery(c *cli.Context, others []otherSurvivor) error {
 	s, err := openSurvivor(broker.ReadSurvivor, c.String("data"), c.String("name"))
 	if err != nil {
 		return err
@@ -84,12 +129,21 @@ func reviewRecovery(c *cli.Context) error {
 	if c.Bool("json") {
 		return ui.PrintJSON(c.App.Writer, s)
 	}
-	others, err := readSurvivors(c.Args().Slice(), s)
-	if err != nil {
+	r := review{s, others}
+	if err := r.checkCluster(); err != nil {
 		return err
 	}
-	if err := printSurvivors(c.App.ErrWriter, s, others); err != nil {
+	if err := r.print(c.App.ErrWriter); err != nil {
 		return err
+	}
+	if err := r.checkLoss(); err != nil && !c.Bool("force") {
+		if !c.Bool("dry-run") {
+			return err
+		}
+		ui.Say(c, "The recovery needs --force: %v.", err)
+	}
+	if c.Bool("dry-run") {
+		return nil
 	}
 	answer := c.String("confirm")
 	if answer == "" {
@@ -102,90 +156,40 @@ func reviewRecovery(c *cli.Context) error {
 	return nil
 }
 
-// readSurvivors reads the files that recover --json has written on other brokers.
-func readSurvivors(paths []string, s *broker.Survivor) (others []*broker.Survivor, err error) {
+// readSurvivors opens data directories, and reads the files that recover --json has written. The caller must close the
+// directories, also after an error.
+func readSurvivors(paths []string) (others []otherSurvivor, err error) {
 	for _, path := range paths {
-		file, err := files.OpenNamed("OTHER", path)
-		if err != nil {
-			return nil, err
-		}
-		other := new(broker.Survivor)
-		err = json.NewDecoder(file).Decode(other)
-		_ = file.Close()
-		if mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); is {
-			err = errors.New("unexpected JSON " + mistyped.Value)
+		var other otherSurvivor
+		if info, statErr := os.Stat(path); statErr == nil && info.IsDir() {
+			other.isDirectory = true
+			other.Survivor, err = openSurvivor(broker.ReadSurvivor, path, "")
+		} else {
+			other.Survivor, err = readSummary(path)
 		}
 		if err != nil {
-			return nil, exit.Usagef("%s is not the output of mirrormq recover --json: %w", path, err)
-		}
-		if _, err := s.Lacks(other); err != nil {
-			return nil, exit.Usagef("%s: %w", path, err)
+			return others, err
 		}
 		others = append(others, other)
 	}
 	return others, nil
 }
 
-// printSurvivors prints the term and index of each broker's last entry in each group. It also prints
-// what is lost if the survivor s continues alone.
-func printSurvivors(w io.Writer, s *broker.Survivor, others []*broker.Survivor) error {
-	p := &ui.Lines{W: w}
-	header, rows := []string{"GROUP", "QUEUES", strings.ToUpper(s.Broker)}, [][]string{}
-	for _, o := range others {
-		header = append(header, strings.ToUpper(o.Broker))
+func readSummary(path string) (*broker.Survivor, error) {
+	file, err := files.OpenNamed("OTHER", path)
+	if err != nil {
+		return nil, err
 	}
-	var empty []string
-	for i, g := range s.Groups {
-		row := []string{fmt.Sprint(g.ID), fmt.Sprint(len(g.Queues)), positionOf(g)}
-		if g.ID == 0 {
-			row[1] = "-"
-		}
-		for _, o := range others {
-			row = append(row, positionOf(o.Groups[i]))
-		}
-		rows = append(rows, row)
-		if !g.Has {
-			empty = append(empty, g.Queues...)
-		}
+	defer func() { _ = file.Close() }()
+	other := new(broker.Survivor)
+	err = json.NewDecoder(file).Decode(other)
+	if mistyped, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		err = errors.New("unexpected JSON " + mistyped.Value)
 	}
-	p.Line("Last entry on each broker, as TERM/INDEX; higher means more data:")
-	p.Line("")
-	p.Table(header, rows)
-	p.Line("")
-	if len(empty) > 0 {
-		const shown = 10
-		slices.Sort(empty)
-		more := ""
-		if n := len(empty) - shown; n > 0 {
-			more = fmt.Sprintf(" and %d more", n)
-		}
-		p.Line("%s has no replica of these queues, which will be empty: %s%s", s.Broker, ui.VisibleCell(strings.Join(empty[:min(len(empty), shown)], ", ")), more)
+	if err != nil {
+		return nil, exit.Usagef("%s is not the output of mirrormq recover --json: %w", path, err)
 	}
-	for _, o := range others {
-		if lacks, _ := s.Lacks(o); len(lacks) > 0 {
-			p.Line("%s has more data in %s: the part that %s lacks will be lost", o.Broker, groupsNamed(lacks), s.Broker)
-		}
-	}
-	p.Line("Confirmed messages are lost if only other brokers have them. Exclusive queues and all other in-memory queues are gone.")
-	return p.Err
-}
-
-func positionOf(g broker.SurvivingGroup) string {
-	if !g.Has {
-		return "no copy"
-	}
-	return fmt.Sprintf("%d/%d", g.Term, g.Index)
-}
-
-func groupsNamed(ids []uint32) string {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = fmt.Sprint(id)
-	}
-	if len(ids) == 1 {
-		return "group " + names[0]
-	}
-	return "groups " + strings.Join(names, ", ")
+	return other, nil
 }
 
 // openSurvivor calls broker.OpenSurvivor or broker.ReadSurvivor, and explains its errors.
@@ -197,6 +201,8 @@ func openSurvivor(open func(data, name string) (*broker.Survivor, error), data, 
 	switch {
 	case errors.Is(err, log.ErrLocked):
 		return nil, exit.Errorf(exit.Failure, "", "the broker is running: stop it first: %w", err)
+	case errors.Is(err, broker.ErrStreamsMissing):
+		return nil, exit.Errorf(exit.Damaged, damageHint(err), "%w", err)
 	case errors.Is(err, log.ErrDamaged):
 		return nil, exit.Errorf(exit.Damaged, "choose another broker", "%w", err)
 	case err != nil:

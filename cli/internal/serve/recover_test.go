@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,11 +19,50 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
-// stoppedCluster runs a cluster of three brokers, stops it, and returns their data directories.
+// testCluster has three brokers, and two replicas of each group.
+type testCluster struct {
+	data    []string
+	brokers []*broker.Broker
+}
+
+// stoppedCluster runs a cluster, stops it, and returns its data directories.
 func stoppedCluster(t *testing.T) (data []string) {
 	t.Helper()
+	c := startCluster(t)
+	c.stop(t)
+	return c.data
+}
+
+func (c testCluster) stop(t *testing.T) {
+	var stopping sync.WaitGroup
+	for _, b := range c.brokers {
+		stopping.Go(func() {
+			if err := b.Stop(context.WithoutCancel(t.Context())); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	stopping.Wait()
+}
+
+func (c testCluster) api() string { return "http://guest:guest@" + c.brokers[0].HTTPAddr().String() }
+
+// declare gives each group a queue.
+func (c testCluster) declare(t *testing.T) {
+	_, channel := clitest.Connect(t, "amqp://guest:guest@"+c.brokers[0].AMQPAddr().String())
+	for i := range 3 {
+		if _, err := channel.QueueDeclare(fmt.Sprint("q", i), true, false, false, false, map[string]any{"x-queue-leader-locator": "balanced"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func startCluster(t *testing.T) testCluster {
+	t.Helper()
+	var data []string
 	addresses, err := freeport.Addresses(3)
 	if err != nil {
 		t.Fatal(err)
@@ -44,12 +84,11 @@ func stoppedCluster(t *testing.T) (data []string) {
 	}
 	all(func(i int) (err error) {
 		brokers[i], err = broker.Start(t.Context(), broker.Config{
-			Name: fmt.Sprint("b", i+1), Data: data[i], AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", Cluster: members, ClusterSecret: "of this test", Copies: 2,
+			Name: fmt.Sprint("b", i+1), Data: data[i], AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Fsync: "never", Cluster: members, ClusterSecret: "of this test", Copies: 2,
 		})
 		return err
 	})
-	all(func(i int) error { return brokers[i].Stop(t.Context()) })
-	return data
+	return testCluster{data, brokers}
 }
 
 // tearLastSegment appends zeros to a stopped broker's log, as a crash leaves them. Opening the log cuts them off.
@@ -104,6 +143,8 @@ func TestAClusterIsRecoveredFromOneBroker(t *testing.T) {
 		t.Fatal(err)
 	}
 	line := []string{"recover", "--data", data[0], "--name", "b1", "--backbone", "127.0.0.1:1", file}
+	clitest.Run(t, "b1,b2,b3\n", line...).Want(t, exit.Refused, "b1, b3 are most of the cluster's brokers", "mirrormq recover without --data")
+	line = append(line, "--force")
 	tearLastSegment(t, data[0])
 	before := contentsOf(t, data[0])
 	clitest.Run(t, "b1\n", line...).Want(t, exit.Refused, "no copy", "b3 has more data in groups 0, 2", "type the name of the old cluster, b1,b2,b3", "nothing was changed")
@@ -126,7 +167,9 @@ func TestRecoverExplainsWrongUsage(t *testing.T) {
 		code int
 		says string
 	}{
-		{"recover", exit.Usage, "needs --data"},
+		{"recover file", exit.Usage, "needs --data"},
+		{"recover --confirm b1", exit.Usage, "needs --data"},
+		{"recover --data x --yes", exit.Usage, "can't be combined"},
 		{"recover --data " + t.TempDir(), exit.Failure, "no broker has used this directory"},
 	} {
 		clitest.Run(t, "", strings.Fields(r.line)...).Want(t, r.code, r.says)
@@ -134,4 +177,37 @@ func TestRecoverExplainsWrongUsage(t *testing.T) {
 	data := stoppedCluster(t)
 	clitest.Run(t, "", "recover", "--name", "b1", "--data", data[0], file).Want(t, exit.Usage, "not the output of mirrormq recover --json")
 	clitest.Run(t, "", "recover", "--name", "b9", "--data", data[0]).Want(t, exit.Failure, `no broker "b9"`)
+}
+
+func TestRecoverEmptiesNoQueueThatAnotherDiskMayHave(t *testing.T) {
+	c := startCluster(t)
+	c.declare(t)
+	c.stop(t)
+	line := []string{"recover", "--data", c.data[0], "--confirm", "b1,b2,b3"}
+	clitest.Run(t, "", line...).Want(t, exit.Refused, "queues would be emptied, of which b2, b3 may have replicas")
+	before := contentsOf(t, c.data[1])
+	result := clitest.Run(t, "", append(line, c.data[1], "--force")...).Want(t, exit.OK, "TAKEN FROM", "b1 is a cluster of its own now")
+	if strings.Contains(result.Stderr, "will be empty") || !maps.Equal(contentsOf(t, c.data[1]), before) {
+		t.Errorf("want no empty queue, and b2's directory unchanged; the command says:\n%s", result.Stderr)
+	}
+}
+
+func TestRecoverShowsTheLossAndAsksOnARunningCluster(t *testing.T) {
+	c := startCluster(t)
+	defer c.stop(t)
+	c.declare(t)
+	run := func(words ...string) clitest.Result { return clitest.Run(t, "", append(words, "--api", c.api())...) }
+	run("recover", "--yes").Want(t, exit.Refused, "no group has lost its majority")
+	if err := c.brokers[2].Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	wait.For(t, "the status to advise the recovery", func() bool { return strings.Contains(run("status").Stdout, "run mirrormq recover --force") })
+	run("recover", "--dry-run").Want(t, exit.OK, "Later messages may be missing", " in /", "The old data of b3", "nothing was changed",
+		"Its publishers wait until enough of its 2 replicas", "they confirm messages that this cluster never gets")
+	run("recover", "--yes").Want(t, exit.Refused, "start b3", "add --force")
+	run("recover", "--force").Want(t, exit.Usage, "needs --yes")
+	run("recover", "--force", "--yes").Want(t, exit.OK, "the groups serve again")
+	for i := range 3 {
+		clitest.Run(t, "", "publish", fmt.Sprint("q", i), "new", "--url", c.brokers[0].AMQPAddr().String()).Want(t, exit.OK)
+	}
 }

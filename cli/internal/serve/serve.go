@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/http/pprof"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -19,6 +21,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/memory"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -174,6 +177,9 @@ func startAdvice(err error) (code int, hint string) {
 	case errors.As(err, new(broker.Superseded)):
 		return exit.Refused, "if it has had clients, save those messages with mirrormq salvage --data DIR FILE. " +
 			"Then empty the data directory, and run mirrormq serve --standby --join. An unrelated cluster needs another secret"
+	case errors.Is(err, broker.ErrAbandoned):
+		return exit.Refused, "start it with an empty --data directory, and it rejoins by itself. The old one may have the only copy of " +
+			`confirmed messages: see "A broker or its cluster has lost entries" under "Troubleshooting" in the manual`
 	case errors.Is(err, broker.ErrLost):
 		return exit.Refused, "to join the others: mirrormq serve --join, with an empty data directory; add --standby if they are at another site"
 	case errors.Is(err, broker.ErrDefinitions):
@@ -200,6 +206,9 @@ func damageHint(err error) string {
 	switch {
 	case errors.Is(err, log.ErrDamaged):
 		return "see mirrormq log verify; " + damagedHint
+	case errors.Is(err, broker.ErrStreamsMissing):
+		return "mount the volume that has them, or put them back. If they are gone for good, create the empty file " + broker.LostStreamsFile +
+			" in the --data directory, and start again: the streams then lack the messages that neither the log nor another broker has"
 	case errors.Is(err, broker.ErrLostEntries):
 		return "--data is an old copy, or its disk has lost writes: start the broker with an empty --data directory and refill it with mirrormq replace"
 	case errors.Is(err, broker.ErrDiverged):
@@ -212,12 +221,27 @@ func damageHint(err error) string {
 // diskHint returns the hint for a full or failing disk, or "" for other errors.
 func diskHint(err error) string {
 	switch {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return "make room in the file system of --data, 16 MiB at least, and start the broker again; nothing that was confirmed is lost"
+	case errors.Is(err, files.ErrDisplaced):
+		return "put the broker's own data back at --data before you start it again; in a cluster, you can instead refill it with mirrormq replace"
+	case files.IsFull(err):
+		return roomHint(err) + ", and start the broker again; nothing that was confirmed is lost"
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS):
 		return "the disk of --data can't be read or written (see dmesg): start the broker again when the disk works"
 	}
 	return ""
+}
+
+// roomHint says which file system is full, and whether it lacks bytes or inodes.
+func roomHint(err error) string {
+	const fewInodes = 16
+	folder := "--data"
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		folder = filepath.Dir(failed.Path)
+		if volume, err := files.OS.Volume(folder); err == nil && !volume.HasInodes(fewInodes) {
+			return "the file system of " + folder + " has run out of inodes: delete 100 other files there at least"
+		}
+	}
+	return "make room in the file system of " + folder + ", 16 MiB at least"
 }
 
 // startProfiler serves Go's profiler at the given address, unless that is empty or "-". The returned

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
@@ -43,9 +44,14 @@ func TestServeKeepsMessagesAcrossACleanStop(t *testing.T) {
 	if err := os.Truncate(segments[0], 1); err != nil {
 		t.Fatal(err)
 	}
-	if r := clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged, "hint: delete the damaged"); !strings.Contains(r.Stdout, segments[0]+" at byte 0") {
+	if r := clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged, "hint: keep these files"); !strings.Contains(r.Stdout, segments[0]+" at byte 0") {
 		t.Errorf("log verify printed %s, want the stream's file and the position", r.Stdout)
 	}
+	streams, away := filepath.Join(data, "streams"), filepath.Join(t.TempDir(), "volume")
+	testsupport.Must(t, os.Rename(streams, away))
+	clitest.Run(t, "", "log", "verify", data).Want(t, exit.Damaged, "hint: mount the volume")
+	clitest.Run(t, "", "serve", "--check", "--data", data, "--amqp", "127.0.0.1:0", "--http", "127.0.0.1:0").Want(t, exit.Damaged, "hint: mount the volume")
+	testsupport.Must(t, os.Rename(away, streams))
 	s = clitest.ServeAt(t, data)
 	clitest.Run(t, "", "consume", "q", "--url", s.AMQP).WantMessages(t, "a\nb\n").Want(t, exit.OK)
 	s.End(t)

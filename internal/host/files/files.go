@@ -23,7 +23,7 @@ type System interface {
 	// and O_TRUNC. An open file stays usable after it is renamed or removed. Windows allows these two
 	// changes only if the flag was plain O_RDONLY or O_RDWR.
 	OpenFile(path string, flag int, perm fs.FileMode) (File, error)
-	// Rename renames a file atomically, and replaces any file at the new path.
+	// Rename renames a file atomically, and replaces any file at the new path. See IsOtherVolume.
 	Rename(from, to string) error
 	// Remove removes a file or an empty directory. Its error matches fs.ErrExist if the directory has entries.
 	Remove(path string) error
@@ -39,6 +39,8 @@ type System interface {
 	Touch(path string, now time.Time) error
 	// FreeSpace returns how many bytes the process may still write below dir.
 	FreeSpace(dir string) (int64, error)
+	// Volume describes the file system that holds dir.
+	Volume(dir string) (Volume, error)
 	// CanWrite returns nil if the process may create files in dir.
 	CanWrite(dir string) error
 	// AvoidCopyOnWrite asks that overwriting the bytes of new files in dir take no new space.

@@ -39,6 +39,8 @@ func (osSystem) Touch(path string, now time.Time) error { return os.Chtimes(path
 
 func (osSystem) FreeSpace(dir string) (int64, error) { return machine.FreeDisk(dir) }
 
+func (osSystem) Volume(dir string) (Volume, error) { return volumeOf(dir) }
+
 func (osSystem) CanWrite(dir string) error { return machine.CanWrite(dir) }
 
 func (osSystem) AvoidCopyOnWrite(dir string) error { return avoidCopyOnWrite(dir) }

@@ -176,6 +176,8 @@ const overlaySpace = 1 << 50
 
 func (o *overlay) FreeSpace(string) (int64, error) { return overlaySpace, nil }
 
+func (o *overlay) Volume(string) (Volume, error) { return Volume{}, nil }
+
 func (o *overlay) SyncDirectory(string) error { return nil }
 
 func (o *overlay) CanWrite(string) error { return nil }

@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	// filesOfLog is the maximum number of file descriptors that the log, the data directory and the
+	// filesOfLog is the maximum number of file descriptors that the log, the streams, the data directory and the
 	// listeners use. filesOfPeer is the maximum for the links to one other broker.
 	filesOfLog, filesOfPeer = 192, 32
+	// The streams get leastStreamFiles of filesOfLog, and half of those that no client may use, up to mostStreamFiles.
+	leastStreamFiles, mostStreamFiles = 32, 4096
 	// placeBytes is the memory used by a connection with one idle channel and a small queue.
 	placeBytes = 20 << 10
 	// fewestByMemory is a floor: a small memory limit never lowers the connection limit below it.
@@ -32,6 +34,8 @@ type Shares struct {
 	// Places is how many idle connections without TLS fit into their part of the memory. It is 0 if the maximum is
 	// configured, because that counts all connections alike.
 	Places int
+	// Streams is how many files the streams may keep open until their fsyncs.
+	Streams int
 }
 
 // ShareFiles divides this process's file descriptors among its log, its peers and its clients.
@@ -60,5 +64,6 @@ func shareFiles(files uint64, peers int, memory int64, wanted int) (Shares, erro
 		s.Connections = min(room, s.Places)
 	}
 	s.AMQP = s.Connections + opening
+	s.Streams = min(min(leastStreamFiles, all/32)+(room-s.Connections)/2, mostStreamFiles)
 	return s, nil
 }

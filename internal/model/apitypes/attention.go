@@ -3,6 +3,7 @@ package apitypes
 // The reasons why a queue or an exchange may need an operator, most urgent first.
 const (
 	ReasonUnavailable    = "unavailable"
+	ReasonDamaged        = "damaged"        // a disk has damaged messages, and no replica could supply them
 	ReasonWaitsForRoom   = "waits_for_room" // the queue's dead letters or relocated messages can't go on
 	ReasonDiscarding     = "discarding"     // rejected, expired or surplus messages reach no dead-letter queue
 	ReasonReaderBehind   = "reader_behind"
@@ -18,8 +19,12 @@ const (
 	ReasonMQTTLimit      = "mqtt_limit" // its cases have only Case.MQTTLimit
 	ReasonStandbyLags    = "standby_lags"
 	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
+	ReasonWrongClock     = "wrong_clock"   // concerns a broker
 	ReasonOtherCluster   = "other_cluster" // also concerns the cluster
 )
+
+// NotMirroredAdvice tells the operator what to do about a queue with ReasonNotMirrored.
+const NotMirroredAdvice = "The queue is in one broker's memory, and is lost with that broker. Empty it, delete it, and declare it again: the new one is replicated."
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
 type Attention struct {
@@ -59,6 +64,11 @@ type Case struct {
 	Missed uint64 `json:"missed,omitempty"` // the messages that the stream removed before the reader got them
 	// Broker names the broker that belongs to another cluster or is not well, or the standby that lags.
 	Broker string `json:"broker,omitempty"`
+	// ClockAhead is that broker's Broker.ClockAhead, for ReasonWrongClock.
+	ClockAhead int64 `json:"clock_ahead,omitempty"`
+	// For ReasonDamaged, Messages counts the lost messages, and File keeps their bytes on Broker. Cause is
+	// SetAside.Definitions.
+	File string `json:"file,omitempty"`
 	// For ReasonZoneRisk, Groups lists the groups that would have no majority without Zone.
 	Zone   string   `json:"zone,omitempty"`
 	Groups []uint32 `json:"groups,omitempty"`

@@ -33,6 +33,8 @@ type Cluster struct {
 	GroupsBy string `json:"groups_by,omitempty"`
 	// ZoneRisks lists the zones whose loss would stop a group.
 	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
+	// Lost is nil unless a queue group has no majority, although the cluster has one.
+	Lost *LostGroups `json:"lost,omitempty"`
 	Sites
 
 	FormatLevel       uint64 `json:"format_level"`
@@ -82,6 +84,8 @@ type Broker struct {
 	Detour string `json:"detour,omitempty"`
 	// Health is absent unless the broker is much slower than the others, or has been so lately.
 	Health *Health `json:"health,omitempty"`
+	// ClockAhead is how far the broker's wall clock is ahead of most brokers', in ms. It is absent up to 10 s.
+	ClockAhead int64 `json:"clock_ahead,omitempty"`
 	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk". See also Health.SitsOut.
 	Alarm Alarm `json:"alarm,omitempty"`
 	// AlarmKinds lists the causes in Alarm as fixed words, for programs that read the JSON. Releases before 0.5.0

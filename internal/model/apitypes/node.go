@@ -19,6 +19,7 @@ type Node struct {
 	DiskFree      int64    `json:"disk_free"`
 	DiskFreeLimit int64    `json:"disk_free_limit"`
 	DiskAlarm     bool     `json:"disk_free_alarm"`
+	DiskShortage  string   `json:"disk_shortage,omitempty"` // MirrorMQ extension: which folder is short of what
 	FilesUsed     int      `json:"fd_used"`
 	FilesTotal    int      `json:"fd_total"`
 	SocketsUsed   int      `json:"sockets_used"`
@@ -84,6 +85,12 @@ type Log struct {
 	Segments    int    `json:"segments"`
 	Compactions uint64 `json:"compactions"`
 	Fsyncs      uint64 `json:"fsyncs"`
+	// FreeBytes is the free space of the file system that holds the log.
+	FreeBytes int64 `json:"free_bytes,omitempty"`
+	// DamagedEntries counts the entries that were found damaged since the start. SetAside lists the first losses
+	// whose bytes this broker still keeps.
+	DamagedEntries uint64     `json:"damaged_entries"`
+	SetAside       []SetAside `json:"set_aside,omitempty"`
 	// StreamBytes is the size of the streams' files, which lie beside the log. StreamDamage counts how often
 	// damage was found in them.
 	StreamBytes  int64  `json:"stream_bytes"`
@@ -94,6 +101,40 @@ type Log struct {
 	StreamGaps    []StreamGap `json:"stream_gaps,omitempty"`
 	// StreamCopying lists the groups whose streams this broker is fetching from other brokers.
 	StreamCopying []StreamCopying `json:"stream_copying,omitempty"`
+}
+
+// SetAside names messages that a disk has damaged, and that no replica could supply. If Queue is empty, the damage has
+// also taken the only record of which messages those were. If Definitions is set, it names no messages.
+type SetAside struct {
+	Vhost    string `json:"vhost,omitempty"`
+	Queue    string `json:"queue,omitempty"`
+	Messages uint64 `json:"messages,omitempty"`
+	File     string `json:"file"` // keeps the damaged bytes
+	// Definitions says what the damage has done to the definitions.
+	Definitions string `json:"definitions,omitempty"`
+}
+
+// These are the values of SetAside.Definitions.
+const (
+	ChangeLost    = "change_lost"
+	ChangeInDoubt = "change_in_doubt" // the damage may have taken the last changes
+	QueueDeclared = "queue_declared"  // the broker has declared a queue for the sake of its messages
+)
+
+func (s SetAside) String() string {
+	const check = "check the users and their permissions, because a deleted user or a withdrawn right may be back; the bytes are in "
+	switch {
+	case s.Definitions == ChangeLost:
+		return "a change of the definitions is lost: " + check + s.File
+	case s.Definitions == ChangeInDoubt:
+		return "the last changes of the definitions may be lost: " + check + s.File
+	case s.Definitions == QueueDeclared:
+		return fmt.Sprintf("queue %q in vhost %q has lost its declaration, and was declared for the sake of its messages: check its arguments and bindings; the bytes are in %s",
+			s.Queue, s.Vhost, s.File)
+	case s.Queue == "":
+		return "a part of the log was unreadable, and its messages can't be counted; the bytes are in " + s.File
+	}
+	return fmt.Sprintf("queue %q in vhost %q has lost %d of its messages; the bytes are in %s", s.Queue, s.Vhost, s.Messages, s.File)
 }
 
 // StreamCopying is the progress of copying a group's streams. Invariant: Copied <= Total.

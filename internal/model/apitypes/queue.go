@@ -77,9 +77,12 @@ type Queue struct {
 	BrokenExchange  *Case `json:"-"`
 	GetsDeadLetters bool  `json:"-"`
 	// NotMirrored is set if the queue is in one broker's memory, although a new one would be replicated.
-	NotMirrored bool `json:"-"`
+	NotMirrored bool `json:"not_mirrored,omitempty"`
 	// OverflowByPolicy is set if the policy's key "overflow" (in Effective) overrules the queue's own x-overflow.
 	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
+	// CountsUnknown is set if the queue's group has no majority, or if no leader confirms that the queue is empty. The API
+	// then leaves the counts out, as RabbitMQ does.
+	CountsUnknown bool `json:"counts_unknown,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`
 	// Epoch changes when the queue's leader or group changes. Such a change may leave some deliveries and

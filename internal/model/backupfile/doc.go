@@ -43,6 +43,8 @@
 //
 // A message without copies carries deduplication keys if its content has the exchange "keys". The
 // content's routing key is then an encoded queue.SeenKeys. Older releases skip such a message.
+// With the exchange "damaged", it stands for a message that could not be read, and the routing key
+// lists that message's queues, as queue(8)….
 //
 // Later releases can read these format versions. A new kind, flag or head field needs a new format
 // version only if readers must not ignore it. Readers may skip sections whose kind is 128 or higher.

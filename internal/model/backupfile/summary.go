@@ -25,7 +25,12 @@ type Summary struct {
 	// Gaps lists the messages of streams that no running replica had, so that the backup lacks them. The counts
 	// leave them out.
 	Gaps apitypes.StreamGaps `json:"gaps,omitempty"`
+	// Damaged lists the queues with messages that could not be read. The other counts leave those out too.
+	Damaged []Queue `json:"damaged,omitempty"`
 }
+
+// IsComplete reports whether the backup has every message.
+func (s *Summary) IsComplete() bool { return len(s.Gaps)+len(s.Damaged)+len(s.SetAside) == 0 }
 
 // Queue is a queue of a backup.
 type Queue struct {
@@ -60,6 +65,7 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 		return nil, err
 	}
 	var m Message
+	leftOut := make(map[entry.QueueID]uint64)
 	for {
 		err := r.Next(&m)
 		if errors.Is(err, io.EOF) {
@@ -75,7 +81,15 @@ func (r *Reader) Summarize(progress func(messages uint64)) (*Summary, error) {
 				s.Bytes += uint64(len(m.Content))
 			}
 		}
+		for _, id := range m.leftOutOf() {
+			leftOut[id]++
+		}
 		progress(inStreams + r.counts.messages)
+	}
+	for id, n := range base.InKeyOrder(leftOut) {
+		if q := byID[id]; q != nil {
+			s.Damaged = append(s.Damaged, Queue{Vhost: q.Vhost, Name: q.Name, Messages: n})
+		}
 	}
 	s.Queues, s.Size = make([]Queue, 0, len(byID)), r.Read()
 	for _, q := range byID {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -39,6 +40,8 @@ type Head struct {
 	// MQTTLimits are the limits on the memory of MQTT's state at the broker that made the backup. Releases before
 	// 0.5.0 don't write them.
 	MQTTLimits mqttstate.Limits `json:"mqtt_limits,omitzero"`
+	// SetAside lists the earlier losses that the brokers still named, as far as they may have hit the backup's queues.
+	SetAside []apitypes.SetAside `json:"set_aside,omitempty"`
 }
 
 // version returns the oldest format version that can hold the backup. An older release must refuse a

@@ -21,7 +21,7 @@
 //	batch     0x80 + compression << 4 (1) | records(2) | size without compression(4) | size(4) | bytes
 //
 // A chunk with records but no entries is *lost*: it keeps the offsets of a gap in a backup, and in the stream
-// that is restored from it. One with exactly JumpSize records is a *jump*: no message ever had its offsets. No client
+// that is restored from it. If its second byte is 1, it belongs to a *jump*: no message ever had its offsets. No client
 // gets such chunks.
 //
 // The filter is a Bloom filter of the entries' filter values, and is absent if no entry has one. Bit 0

@@ -20,10 +20,12 @@ const (
 	Moved                     // by an operator, to another queue
 	Duplicate                 // not stored, because the queue knew its deduplication key
 	Refused                   // not stored, because the queue was full and has the overflow mode reject-publish
+	Damaged                   // set aside, because no replica could read it
 )
 
 var removalNames = [...]string{
 	"acked", "taken_without_ack", "rejected", "expired", "over_length_limit", "over_delivery_limit", "purged", "moved", "duplicate", "refused",
+	"damaged",
 }
 
 // String returns the reason's name in the API and the metrics.

@@ -13,9 +13,11 @@ const (
 	LacksDisk
 	// LacksTargetRoom means that a dead-letter queue is at its length limit, and the source keeps the messages.
 	LacksTargetRoom
+	// LacksTarget means that the source keeps dead messages that have no route to any queue.
+	LacksTarget
 )
 
-var shortageNames = []string{"", "memory", "disk", "target_full"}
+var shortageNames = []string{"", "memory", "disk", "target_full", "no_target"}
 
 // String returns the shortage's name in the API.
 func (s Shortage) String() string {

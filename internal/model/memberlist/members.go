@@ -42,6 +42,8 @@ type Members struct {
 	// starts the links (shovels, federation links and so on) again.
 	Takeover     *entry.Takeover `json:"takeover,omitempty"`
 	LinksStopped bool            `json:"links_stopped,omitempty"`
+	// Recoveries counts the recoveries and promotions, of the whole cluster or of some groups.
+	Recoveries uint64 `json:"recoveries,omitempty"`
 }
 
 // Chooser says who chooses the number of queue groups.
@@ -69,6 +71,9 @@ type Member struct {
 	// Lost is set if the broker was removed by force after the cluster lost its majority. Data that
 	// only this broker had was not handed over.
 	Lost bool `json:"lost,omitempty"`
+	// Abandoned is the raft id that the broker had when a group was last recovered without it, or 0. The data directory
+	// with that id never takes part again. The broker stays a member, and may return with an empty directory.
+	Abandoned uint64 `json:"abandoned,omitempty"`
 	// Backbone is the broker's address for other brokers. AMQP lists its URLs for clients.
 	Backbone string   `json:"backbone,omitempty"`
 	AMQP     []string `json:"amqp,omitempty"`
@@ -97,6 +102,18 @@ type Placement struct {
 	Founders []uint64 `json:"founders"`
 	// Fixed is set if an operator chose the brokers. Rebalancing then leaves the group alone.
 	Fixed bool `json:"fixed,omitempty"`
+	// Recovery describes the group's latest recovery. It is zero if the group has never lost its majority.
+	Recovery Recovery `json:"recovery,omitzero"`
+}
+
+// Recovery is the decision that a queue group goes on from one replica, from format level 8 on.
+type Recovery struct {
+	// Number is the value that this decision has given to Members.Recoveries.
+	Number uint64 `json:"number"`
+	// Survivor is the raft id of the replica that becomes the group's only voter.
+	Survivor uint64 `json:"survivor"`
+	// Begins is the position at which the group's log goes on. Its term and its index are far beyond the former ones.
+	Begins entry.Position `json:"begins"`
 }
 
 // Replicas returns the numbers of the brokers that have or are getting a replica, the preferred leader
@@ -165,3 +182,6 @@ func (m *Members) NextVersion() *Members {
 	c.Brokers, c.Groups = slices.Clone(m.Brokers), slices.Clone(m.Groups)
 	return &c
 }
+
+// IsAbandoned reports whether a recovery has given up the broker's data, and no replacement has followed yet. b may be nil.
+func (b *Member) IsAbandoned() bool { return b != nil && b.Abandoned == b.RaftID() }

@@ -256,7 +256,7 @@ var needless = []Row{
 		keys: "mqtt.durable_queue_type",
 		Note: "a session's queues have the default queue type, and all durable queues are replicated",
 	},
-	{keys: "mqtt.mailbox_soft_limit", Note: "messages of QoS 0 are dropped when 4 MiB wait for a clean session"},
+	{keys: "mqtt.mailbox_soft_limit", Note: "a clean session keeps its messages of QoS 0 while the broker has memory"},
 	{
 		keys: `federation.{exchanges,queues}.connection_close_timeout
 			federation.{exchanges,queues}.shutdown.{link_batch_size,throttle_delay,timeout}

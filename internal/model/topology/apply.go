@@ -58,10 +58,7 @@ func (o deleteVhost) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-type declareExchange struct {
-	exchange          Exchange
-	awaitsSubscribers bool // only in a checkpoint
-}
+type declareExchange struct{ exchange Exchange }
 
 func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	e := o.exchange
@@ -77,7 +74,6 @@ func (o declareExchange) apply(s *State, _ *Effects) OpResult {
 	}
 	e.Alternate = alternate(e.Arguments)
 	x := newExchange(e)
-	x.awaitsSubscribers = o.awaitsSubscribers
 	h.updateExchangePolicies(x)
 	h.exchanges[e.Name] = x
 	h.additions.Add(1)

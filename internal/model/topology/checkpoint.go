@@ -95,7 +95,7 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 		}
 		for _, x := range slices.Sorted(maps.Keys(h.exchanges)) {
 			if !h.exchanges[x].Predeclared {
-				w.recordChecked(appendExchange(w.op, &h.exchanges[x].Exchange, h.exchanges[x].awaitsSubscribers))
+				w.recordChecked(AppendDeclareExchange(w.op, &h.exchanges[x].Exchange))
 			}
 		}
 	}

@@ -10,9 +10,10 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// A delayed message normally waits in its target queues. A late queue can't keep it: a stream has no delays, and a
-// temporary queue ends with its subscriber, who may return with a new one. So an exchange that was declared as delaying
-// keeps such a message in its delay queue, and routes it again when it is due, to the queues that don't have it yet.
+// A delayed message waits in its target queues. But a queue may be bound during the delay, and a late queue can't keep the
+// message: a stream has no delays, and a temporary queue ends with its subscriber, who may return with a new one. So an
+// exchange that was declared as delaying also keeps the message in its delay queue, and routes it again when it is due,
+// to the queues that don't have it yet.
 //
 // The delay queue is an ordinary durable queue, whose messages expire as soon as they are due. The dead-letter worker
 // then passes them on, once and in order. Like a history queue, it is hidden, and ends with its exchange. The first
@@ -26,11 +27,8 @@ const (
 // IsDelayQueue reports whether q is the delay queue of an exchange.
 func (q *Queue) IsDelayQueue() bool { return strings.HasPrefix(q.Name, delayPrefix) }
 
-// IsLate reports whether a delaying exchange routes to q only when a message is due.
-func (q *Queue) IsLate() bool { return q.IsStream() || q.isTemporary() }
-
-// isTemporary reports whether q ends with its subscriber, or with a restart. An exclusive queue is never durable.
-func (q *Queue) isTemporary() bool { return !q.Durable || q.AutoDelete }
+// isLate reports whether a delaying exchange routes to q only when a message is due. An exclusive queue is never durable.
+func isLate(q *Queue) bool { return q.IsStream() || !q.Durable || q.AutoDelete }
 
 // delayQueueName returns "" for an exchange that has no delay queue. An exchange that keeps a history or drops
 // duplicates has none, because it must see a message only once.
@@ -92,8 +90,8 @@ func (h *vhost) checkDelayQueueOwner(q *Queue) OpResult {
 // choosesOne reports whether x routes each message along one binding. A second routing may choose another one.
 func (x *exchange) choosesOne() bool { return x.kind >= consistentHash }
 
-// RouteDelayed is State.RouteMessage for a message with a delay. The delay queue takes the place of the late queues. It also
-// takes a message whose subscriber may be reconnecting: see AwaitsSubscribers. So it does if the message reaches no queue.
+// RouteDelayed is State.RouteMessage for a message with a delay. The delay queue takes the place of the late queues, and
+// of those that will be bound.
 func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) (queues []*Queue, varies bool, err error) {
 	queues, varies, err = s.RouteMessage(vhost, name, m, dst)
 	held := DelayQueue(s, vhost, string(name))
@@ -102,16 +100,14 @@ func RouteDelayed(s *State, vhost string, name []byte, m Message, dst []*Queue) 
 	}
 	found := queues[len(dst):]
 	x := delayingExchange(s, vhost, string(name))
-	hasLate := x.awaitsSubscribers || slices.ContainsFunc(found, (*Queue).IsLate)
-	hasOthers := slices.ContainsFunc(found, isEarly)
-	if hasOthers && (!hasLate || x.choosesOne()) {
+	if x.choosesOne() && slices.ContainsFunc(found, isEarly) {
 		return queues, varies, nil
 	}
-	kept := len(dst) + len(slices.DeleteFunc(found, (*Queue).IsLate))
+	kept := len(dst) + len(slices.DeleteFunc(found, isLate))
 	return append(queues[:kept], held), varies, nil
 }
 
-func isEarly(q *Queue) bool { return !q.IsLate() }
+func isEarly(q *Queue) bool { return !isLate(q) }
 
 // ServedBy returns the record that a message needs if its route has other queues besides the delay queue. Otherwise
 // the result has no queues.
@@ -138,25 +134,4 @@ func RouteDue(s *State, vhost, exchange string, m Message, served entry.Served) 
 		_, hasIt := slices.BinarySearch(hashes, StableHash(q.Name))
 		return hasIt
 	}), err
-}
-
-// AwaitsSubscribers reports whether an exchange keeps every delayed message, because a temporary queue has left it.
-func AwaitsSubscribers(s *State, vhost, exchange string) bool {
-	x := delayingExchange(s, vhost, exchange)
-	return x != nil && x.awaitsSubscribers
-}
-
-// noteIfSubscriberLeft notes the source of a removed binding, if that may need to keep messages for the queue's successor.
-func (fx *Effects) noteIfSubscriberLeft(b *binding) {
-	if b.source.delayQueue != "" && b.queue != nil && b.queue.isTemporary() {
-		fx.leftBySubscribers = append(fx.leftBySubscribers, b.source)
-	}
-}
-
-// awaitSubscribers marks the exchanges that noteIfSubscriberLeft has noted.
-func (fx *Effects) awaitSubscribers(formatLevel uint64) {
-	for _, x := range fx.leftBySubscribers {
-		x.awaitsSubscribers = formatLevel >= DelayQueueLevel
-	}
-	fx.leftBySubscribers = nil
 }

@@ -109,8 +109,6 @@ type Effects struct {
 	Journaled  []journal.Entry
 	isAuditing bool // the current submission belongs to the session Audited
 
-	leftBySubscribers []*exchange // by the current op: see noteIfSubscriberLeft
-
 	// Results holds one result per submission of the batch, in order.
 	Results []Result
 	// QueuesAdded and QueuesDeleted are in the order of the changes. A queue that was

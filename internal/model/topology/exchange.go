@@ -51,8 +51,6 @@ type exchange struct {
 	history string
 	// delayQueue names the queue in which the exchange keeps delayed messages, or is "". The queue may not exist yet.
 	delayQueue string
-	// awaitsSubscribers is explained at AwaitsSubscribers. Checkpoints keep it, but backups don't.
-	awaitsSubscribers bool
 	// deduplication is nil unless the exchange deduplicates.
 	deduplication *Deduplication
 }

@@ -112,13 +112,16 @@ import (
 //	8   release 0.8.0:
 //	    the op queue.Limited, and in a checkpoint the raised limits of a queue, and the delayed messages that raise them
 //	    the reason queue.SetAside
+//	    the op queue.Keep, and its flag in a checkpoint
 //	    queue.ReleaseIfRoom in the op queue.EndDelays, and queue.KnownTurn.OnlyRises
 //	    no plain text between brokers that have a secret (backbone.PlainEnded)
 //	    queue.Settings.Revised, the op queue.BodySizes, and the jumps of streams
 //	    the keys of retained messages whose topics have dots (MQTT.RetainedForm)
+//	    the recovery of single groups in Members, and peermsg.ReplicaQuestion
 //	    the delay queues of exchanges (delay_queue.go)
 //	    the note in an MQTT subscription that it owes retained messages
 //	    on external NATS, subjects of the cluster's own, and the header Mirrormq-Cluster
+//	    the op queue.Discard, and the request for a damaged entry (gateway.NewFetchEntry)
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -147,6 +150,9 @@ const ProvedSecretLevel = 7
 // administrator. See users.LockedGuest.
 const NoGuestLevel = 7
 
+// MendLevel is the format level from which a broker fetches a damaged entry from another, or sets its messages aside.
+const MendLevel = 8
+
 // MoveLevel is the format level from which a queue's contents are copied before the queue changes its group: see Move.
 const MoveLevel = 7
 
@@ -162,8 +168,14 @@ const EncryptionLevel = 8
 // RevisedLevel is the format level from which a queue may have queue.Settings.Revised, and a stream may have jumps.
 const RevisedLevel = 8
 
+// RecoveryLevel is the format level from which a queue group may be recovered by itself: see memberlist.Recovery.
+const RecoveryLevel = 8
+
 // SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
 const SetAsideLevel = 8
+
+// KeepLevel is the format level from which the log says which dead messages are kept: see queue.AppendKeep.
+const KeepLevel = 8
 
 // RetainedDotsLevel is the format level from which the retained messages of the topics a.b and a/b are two.
 const RetainedDotsLevel = 8

@@ -3,8 +3,10 @@ package topology
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -87,4 +89,40 @@ func (h *vhost) visitHistory(x *exchange, w *walk) {
 		w.leaves++ // If this count exceeds 1, RouteMessage sorts the destinations and removes duplicates.
 		w.dst = append(w.dst, q)
 	}
+}
+
+// Entrant is a message on its way into a history. A bind may copy the history before the message is there, although the
+// message was routed without that binding. So each side writes first, and then looks at the other:
+//
+//	the bind     is stored in the topology   and then reads the history
+//	the entrant  is stored in the history    and then is routed again, by a topology that has all answered binds
+//
+// At least one of them sees the other, however late either is. If both do, the new queue gets the message twice.
+type Entrant struct {
+	Reached []entry.QueueID // the queues of the first route
+	// Message is for the second routing. It has no Headers, which Missed takes from its Properties.
+	Message Message
+	// Route routes the message as the first time. It runs under the topology's lock.
+	Route func(*State, Message) []*Queue
+	// AppendOp appends the op that enqueues the message.
+	AppendOp func(ops []byte, to []entry.QueueID) []byte
+	Size     int // about the bytes that the entrant keeps in memory
+}
+
+// Missed returns the queues that the message reaches now, and didn't reach at first. The result "all" counts the others too.
+func (e *Entrant) Missed(s *State, passed *[]Deduplicated) (missed []*Queue, all int) {
+	m := e.Message
+	m.Deduplicated = passed
+	m.Headers = func() amqp.Table {
+		raw, _ := m.Properties.Headers()
+		headers, _ := raw.Parse() // A table that can't be parsed counts as empty, as in a publish.
+		return headers
+	}
+	queues := e.Route(s, m)
+	all = len(queues)
+	slices.Sort(e.Reached)
+	return slices.DeleteFunc(queues, func(q *Queue) bool {
+		_, hasIt := slices.BinarySearch(e.Reached, q.ID)
+		return hasIt
+	}), all
 }

@@ -109,10 +109,9 @@ func parseOp(code opCode, r *varint.Reader) op {
 		return deletePermission{user: r.Text(), vhost: r.Text()}
 	case opDeclareExchange:
 		e := Exchange{Vhost: r.Text(), Name: r.Text(), Kind: r.Text()}
-		var awaitsSubscribers bool
-		r.Flags(&e.Durable, &e.AutoDelete, &e.Internal, &awaitsSubscribers)
+		r.Flags(&e.Durable, &e.AutoDelete, &e.Internal)
 		e.Arguments = parseTable(r)
-		return declareExchange{e, awaitsSubscribers}
+		return declareExchange{e}
 	case opDeleteExchange:
 		o := deleteExchange{vhost: r.Text(), name: r.Text()}
 		r.Flags(&o.ifUnused)
@@ -246,13 +245,9 @@ func AppendDeleteVhost(dst []byte, name string) []byte {
 // AppendDeclareExchange declares an exchange. The op ignores e.Predeclared, and derives e.Alternate
 // from e.Arguments. If the arguments can't be encoded, the function returns dst unchanged and an error.
 func AppendDeclareExchange(dst []byte, e *Exchange) ([]byte, error) {
-	return appendExchange(dst, e, false)
-}
-
-func appendExchange(dst []byte, e *Exchange, awaitsSubscribers bool) ([]byte, error) {
 	d := varint.AppendBytes(append(dst, byte(opDeclareExchange)), e.Vhost)
 	d = varint.AppendBytes(varint.AppendBytes(d, e.Name), e.Kind)
-	return appendTable(dst, varint.AppendFlags(d, e.Durable, e.AutoDelete, e.Internal, awaitsSubscribers), e.Arguments)
+	return appendTable(dst, varint.AppendFlags(d, e.Durable, e.AutoDelete, e.Internal), e.Arguments)
 }
 
 // AppendDeleteExchange deletes an exchange.

@@ -176,7 +176,6 @@ func (s *State) carryOut(o op, fx *Effects) OpResult {
 	deletedQueuesFrom, deletedExchangesFrom, addedQueuesFrom := len(fx.QueuesDeleted), len(fx.ExchangesDeleted), len(fx.QueuesAdded)
 	accessBefore := s.access
 	r := o.apply(s, fx)
-	fx.awaitSubscribers(s.formatLevel)
 	// The frequent ops invalidate just the cached routes that they affect. Any other op invalidates all routes.
 	if !stampsItsChanges(o) {
 		s.stamp.Add(1)

@@ -68,7 +68,6 @@ func (h *vhost) bind(b *binding) bool {
 // left.
 func (h *vhost) unbind(b *binding, fx *Effects) {
 	fx.unbound(b) // Report the event.
-	fx.noteIfSubscriberLeft(b)
 	b.removeIncoming()
 	b.source.detach(b)
 	*h.accountOf(b.queue) -= b.size()

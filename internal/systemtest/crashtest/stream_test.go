@@ -210,6 +210,9 @@ func (r *streamRun) compareFiles() error {
 		got, beginnings := "", 0
 		paths, _ := filepath.Glob(filepath.Join(b.Data, "streams", "*", "*", "*"))
 		for _, path := range paths {
+			if filepath.Ext(path) == ".sums" { // Replicas have different sums.
+				continue
+			}
 			content, _ := os.ReadFile(path)
 			got += fmt.Sprintf("%s %x\n", path[len(b.Data):], sha256.Sum256(content))
 			if filepath.Base(path) == fmt.Sprintf("%020d.segment", 0) {

@@ -97,3 +97,18 @@ func (c *container) serves(url string, secure *tls.Config, want string) {
 		c.t.Fatalf("%s returned %s, %.300q (error %v), want %q", url, response.Status, body, err, want)
 	}
 }
+
+// guards checks that a GET request is refused for its login. A host other than "" replaces the header Host.
+func (c *container) guards(url, host string) {
+	c.t.Helper()
+	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, url, nil)
+	must(c.t, err)
+	request.Host = host
+	web := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := web.Do(request)
+	must(c.t, err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusUnauthorized {
+		c.t.Fatalf("%s returned %s, want 401", url, response.Status)
+	}
+}

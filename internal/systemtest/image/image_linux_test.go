@@ -22,6 +22,8 @@ func TestGuestLogsInAndMessagesOutliveTheContainer(t *testing.T) {
 	c.login("guest:guest", "").store("orders", "first")
 	c.serves("http://guest:guest@"+c.published("15672")+"/api/queues", nil, `"orders"`)
 	c.serves("http://"+c.published("15692")+"/metrics", nil, "rabbitmq_queues")
+	c.guards("http://"+c.published("15692")+"/metrics/per-object", "")
+	c.guards("http://guest:guest@"+c.published("15672")+"/api/queues", "rebound.example.com")
 	must(t, c.process.Process.Signal(syscall.SIGHUP))
 	c.logged("SIGHUP: certificates")
 	c.stop(syscall.SIGTERM)

@@ -128,3 +128,19 @@ func TestQueuesFederatedBothWaysBringMessagesToTheConsumer(t *testing.T) {
 		}
 	})
 }
+
+func TestTwoClustersWithOneDefaultNameEachGetAllMessagesOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	from, first, second := onRabbitMQ(t), onOwnMirrorMQ(t, "shop"), onOwnMirrorMQ(t, "shop")
+	first.request("PUT", "cluster-name", second.request("GET", "cluster-name", ""))
+	var readers []<-chan amqp091.Delivery
+	for _, s := range []*site{first, second} {
+		readers = append(readers, s.subscribe("#"))
+		s.federate("exchanges", from, 1)
+		s.awaitAnswer("links/VHOST", `"state":"running"`, true)
+	}
+	from.publish("news", "any", numbered("n", 20)...)
+	for _, deliveries := range readers {
+		expect(t, deliveries, numbered("n", 20)...)
+	}
+}

@@ -72,6 +72,15 @@ func onMirrorMQ(t *testing.T) *site {
 	return newSite(t, sharedMirrorMQ.start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{}))
 }
 
+// onOwnMirrorMQ returns a vhost of a MirrorMQ that no other test uses.
+func onOwnMirrorMQ(t *testing.T, vhost string) *site {
+	t.Helper()
+	systemtest.Suite(t)
+	own := new(sharedBroker)
+	t.Cleanup(own.stop)
+	return newNamedSite(t, own.start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{}), vhost)
+}
+
 // bothWays runs a test twice in parallel: with messages that flow from RabbitMQ to MirrorMQ, and the
 // reverse.
 func bothWays(t *testing.T, test func(t *testing.T, from, to *site)) {

@@ -162,3 +162,26 @@ func TestAShovelGoesOnInAStreamOfRabbitMQ(t *testing.T) {
 		})
 	}
 }
+
+// RabbitMQ's own shovels need only these rights to read an exchange.
+func TestAShovelWithRightsOnGeneratedNamesMissesNothingOfRabbitMQ(t *testing.T) {
+	t.Parallel()
+	ours, theirs := onMirrorMQ(t), onRabbitMQ(t)
+	theirs.request("PUT", "users/narrow", `{"password":"word","tags":""}`)
+	theirs.request("PUT", "permissions/VHOST/narrow", `{"configure":"^amq[.]gen","write":"^amq[.]gen","read":"^amq[.](gen|topic)"}`)
+	put := func(destination string) {
+		ours.putParameter("shovel", "s", `{"src-uri":%q,"src-exchange":"amq.topic","src-exchange-key":"#","dest-uri":%q,"dest-queue":%q}`,
+			strings.Replace(theirs.uri(), "guest:guest", "narrow:word", 1), "amqp:///"+ours.vhost, destination)
+	}
+	_, err := ours.channel.QueueDeclare("full", true, false, false, false, amqp091.Table{"x-max-length": 0, "x-overflow": "reject-publish"})
+	must(t, err)
+	put("full")
+	theirs.awaitAnswer("bindings/VHOST", `"source":"amq.topic"`, true)
+	theirs.publish("amq.topic", "any", numbered("n", 20)...)
+
+	ours.declareQueue("out")
+	put("out")
+	expect(t, ours.consume("out"), numbered("n", 20)...)
+	ours.request("DELETE", "parameters/shovel/VHOST/s", "")
+	theirs.awaitAnswer("bindings/VHOST", `"source":"amq.topic"`, false)
+}

@@ -29,7 +29,13 @@ var vhosts atomic.Int64
 // newSite creates a vhost. The vhost is deleted when the test ends, which also ends its links.
 func newSite(t *testing.T, b *launch.Broker) *site {
 	t.Helper()
-	s := &site{t: t, broker: b, vhost: fmt.Sprint("v", vhosts.Add(1))}
+	return newNamedSite(t, b, fmt.Sprint("v", vhosts.Add(1)))
+}
+
+// newNamedSite is like newSite, with a given vhost.
+func newNamedSite(t *testing.T, b *launch.Broker, vhost string) *site {
+	t.Helper()
+	s := &site{t: t, broker: b, vhost: vhost}
 	s.request("PUT", "vhosts/VHOST", "{}")
 	t.Cleanup(func() { s.request("DELETE", "vhosts/VHOST", "") })
 	s.request("PUT", "permissions/VHOST/guest", `{"configure":".*","write":".*","read":".*"}`)

@@ -8,17 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 )
 
-// exitDamaged is the exit status of a broker whose log is damaged.
-const exitDamaged = 9
-
-// A broker refuses to start if synced data has changed. The other brokers keep running.
+// A killed broker starts although its newest segment has more than a flipped bit, and loses nothing.
 func TestAByteOfTheTailFlips(t *testing.T) {
 	onlyLong(t)
 	r := start(t, 3, quorum("majority"))
@@ -37,22 +33,16 @@ func TestAByteOfTheTailFlips(t *testing.T) {
 				return err
 			}
 			at.offset = int64(len(bytes.TrimRight(content, "\x00"))) / 2
-			if err := at.flip(); err != nil {
-				return err
-			}
-			if err := b.launch(true); err != nil {
-				return err
-			}
-			return b.endsDamaged(ctx, at)
+			return at.flip()
 		},
-		at.mend,
+		restart,
 	}, r.leader(), time.Second)
 	r.judge()
 }
 
 // A message is damaged in a segment that the broker does not read at startup. The broker detects the
-// damage when it reads the message for delivery. The broker then exits instead of delivering the
-// message, and the other brokers deliver their copy.
+// damage when it reads the message for delivery. The broker then fetches the entry from another
+// broker, and delivers all messages.
 func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 	const count, size = 600, 16 << 10 // Together the messages exceed one segment of the log.
 	r := start(t, 3, quorum("majority"))
@@ -81,16 +71,11 @@ func TestAByteOfAWaitingMessageFlips(t *testing.T) {
 				return err
 			}
 			c.fault("serving with a damaged log", b)
-			b.expectEnd()
 			r.take(r.session(b), queue.Name, bodies, got)
-			if !slices.Contains(got, false) {
-				return errors.New("the broker delivered all queued messages, want it to exit at the damaged one")
-			}
-			return b.endsDamaged(ctx, at)
+			return nil
 		},
-		at.mend,
+		func(context.Context, *Cluster, *Broker) error { return nil },
 	}, b, time.Second)
-	r.take(r.session(other), queue.Name, bodies, got)
 	if slices.Contains(got, false) {
 		r.fail(fmt.Errorf(systemtest.BrokenPromise+"message %d is lost", slices.Index(got, false)))
 	}
@@ -139,7 +124,7 @@ type spot struct {
 	offset int64
 }
 
-// flip inverts one bit of that byte. A second call restores the bit.
+// flip inverts two bits of that byte, which no checksum can correct.
 func (s *spot) flip() error {
 	f, err := os.OpenFile(s.file, os.O_RDWR, 0)
 	if err != nil {
@@ -148,34 +133,10 @@ func (s *spot) flip() error {
 	var b [1]byte
 	_, err = f.ReadAt(b[:], s.offset)
 	if err == nil {
-		b[0] ^= 0x10
+		b[0] ^= 0x30
 		_, err = f.WriteAt(b[:], s.offset)
 	}
 	return errors.Join(err, f.Close())
-}
-
-func (s *spot) mend(ctx context.Context, c *Cluster, b *Broker) error {
-	return errors.Join(s.flip(), c.Restart(ctx, b))
-}
-
-// endsDamaged waits until the process exits, and checks that the process has reported its damaged log.
-func (b *Broker) endsDamaged(ctx context.Context, at *spot) error {
-	// Without a limit, the test could pass merely because compaction finds the damage later.
-	ctx, cancel := context.WithTimeout(ctx, bound(drainTime))
-	defer cancel()
-	select {
-	case <-b.expectEnd():
-	case <-ctx.Done():
-		return fmt.Errorf("%s keeps running with a damaged log", b.Name)
-	}
-	if code := b.process().State().ExitCode(); code != exitDamaged {
-		return fmt.Errorf("%s ended with exit status %d, want %d", b.Name, code, exitDamaged)
-	}
-	if said := b.Tail(8192); !strings.Contains(said, "log: damaged: "+at.file) {
-		return fmt.Errorf("%s did not say that %s is damaged:\n%s", b.Name, at.file, said)
-	}
-	b.timeline.Note("%s has exited", b.Name)
-	return nil
 }
 
 // segments returns the files of a broker's log, oldest first.

@@ -113,6 +113,11 @@ func (r *run) connect(b *Broker, fields string, want ...string) *mqtttest.Client
 func (r *run) awaitMQTT() {
 	for _, b := range r.cluster.Brokers {
 		wait.Until(r.t, b.Name+" to accept MQTT", func() error {
+			probe, err := net.Dial("tcp", b.MQTT) // The port is closed while the broker has no majority.
+			if err != nil {
+				return err
+			}
+			probe.Close()
 			c := mqtttest.Dial(r.t, b.MQTT, 5)
 			defer c.Socket.Close()
 			c.Send("CONNECT")

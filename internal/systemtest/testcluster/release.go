@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -16,40 +17,48 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// BuildRelease builds the broker of a commit. It skips the test if a shallow clone lacks the
-// commit.
+// BuildRelease returns the path of a commit's broker. It skips the test if a shallow clone lacks the commit.
+// The program stays in the user's cache, because Go would link it again for each test, which takes seconds.
 func BuildRelease(t *testing.T, commit string) string {
 	t.Helper()
-	const root = "../../.."
-	git := func(args ...string) ([]byte, error) {
-		var failure bytes.Buffer
-		command := exec.CommandContext(t.Context(), "git", append([]string{"-C", root}, args...)...)
-		command.Stderr = &failure
-		out, err := command.Output()
-		if err != nil {
-			err = fmt.Errorf("git %s: %w: %s", args[0], err, &failure)
-		}
-		return out, err
-	}
-	if _, err := git("cat-file", "-e", commit); err != nil {
-		if shallow, _ := git("rev-parse", "--is-shallow-repository"); strings.TrimSpace(string(shallow)) != "false" {
+	hash, err := git(t, "rev-parse", "--verify", commit+"^{commit}")
+	if err != nil {
+		if shallow, _ := git(t, "rev-parse", "--is-shallow-repository"); strings.TrimSpace(string(shallow)) != "false" {
 			testsupport.Impossible(t, "this clone has no history: "+err.Error())
 		}
 		t.Fatal(err)
 	}
-	source, err := git("archive", "--format=tar", commit)
+	cache, err := os.UserCacheDir()
+	testsupport.Must(t, err)
+	dir := filepath.Join(cache, "mirrormq-releases", strings.TrimSpace(string(hash))+"-"+runtime.Version())
+	if kept, _ := filepath.Glob(filepath.Join(dir, "mirrormq*")); len(kept) > 0 {
+		return kept[0]
+	}
+
+	archive, err := git(t, "archive", "--format=tar", commit)
+	testsupport.Must(t, err)
+	testsupport.Must(t, os.MkdirAll(dir, 0o755))
+	source, err := os.MkdirTemp(dir, "source") // A rename works only within a file system.
+	testsupport.Must(t, err)
+	defer os.RemoveAll(source)
+	testsupport.Must(t, unpack(archive, source))
+	built, err := systemtest.Build(source)
+	testsupport.Must(t, err)
+	kept := filepath.Join(dir, filepath.Base(built))
+	testsupport.Must(t, os.Rename(built, kept))
+	return kept
+}
+
+// git runs a command in the repository, and returns its output.
+func git(t *testing.T, args ...string) ([]byte, error) {
+	var failure bytes.Buffer
+	command := exec.CommandContext(t.Context(), "git", append([]string{"-C", "../../.."}, args...)...)
+	command.Stderr = &failure
+	out, err := command.Output()
 	if err != nil {
-		t.Fatal(err)
+		err = fmt.Errorf("git %s: %w: %s", args[0], err, &failure)
 	}
-	dir := t.TempDir()
-	if err := unpack(source, dir); err != nil {
-		t.Fatal(err)
-	}
-	binary, err := systemtest.Build(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return binary
+	return out, err
 }
 
 func unpack(archive []byte, dir string) error {

@@ -213,6 +213,31 @@ func (r *reader) adoptLinks() {
 		path := fmt.Sprintf("/api/links/%s/%s/%s/restart?upstream=%s", url.PathEscape(l.Vhost), l.Kind, l.Name, l.Upstream)
 		call(r.t, "POST", r.http[0], path, nil, nil)
 	}
+	r.replaceFormerCluster()
+}
+
+// replaceFormerCluster takes the step that a restored federation link asks for, and undoes it once the links run.
+func (r *reader) replaceFormerCluster() {
+	r.t.Helper()
+	const path = "/api/global-parameters/federation-replaces"
+	step, isTaken := regexp.MustCompile(`federation-replaces '"([0-9a-f]{16})"'`), false
+	wait.Until(r.t, "the federation links", func() error {
+		var links []link
+		call(r.t, "GET", r.http[0], "/api/links", nil, &links)
+		for _, l := range links {
+			if id := step.FindStringSubmatch(l.Reason); id != nil {
+				call(r.t, "PUT", r.http[0], path, object{"value": id[1]}, nil)
+				isTaken = true
+			}
+			if l.Kind == "exchange" && l.State != "running" {
+				return fmt.Errorf("a link is %+v, want it to run", l)
+			}
+		}
+		return nil
+	})
+	if isTaken {
+		call(r.t, "DELETE", r.http[0], path, nil, nil)
+	}
 }
 
 // useLinks checks that the links and the migration continue, and passes a message through each.

@@ -485,7 +485,7 @@ func (w *writer) pass(name string, mebibytes int) {
 	q := w.declare("/", name, arguments{}, nil)
 	body := make([]byte, 1<<20)
 	sealed := func(b *launch.Broker) bool {
-		indexes, err := filepath.Glob(filepath.Join(b.Config.DataDir(), "log", "index", "*"))
+		indexes, err := filepath.Glob(filepath.Join(b.Config.DataDir(), "log", "index", "0*"))
 		return err == nil && len(indexes) > 0
 	}
 	for i := 0; i < mebibytes || !every(w.brokers.Brokers, sealed); i++ {

@@ -17,7 +17,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
-	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -207,7 +206,7 @@ func (w *writer) fillSites() {
 	})
 	s.kill()
 	w.kill()
-	if !hasFile(w.brokers.Brokers[0].Config, "log/index/*", "") {
+	if !hasFile(w.brokers.Brokers[0].Config, "log/index/0*", "") {
 		w.t.Error("the active broker has no sealed segment, want one with its side index")
 	}
 	w.standby = s.config
@@ -369,8 +368,6 @@ func followAndPromote(t *testing.T, dir string, m *manifest) {
 
 	promote(t, standby.config.HTTP)
 	r.connect(standby.serving())
-	for _, s := range m.Streams {
-		s.jumped = chunks.JumpSize
-	}
+	r.expectJumps()
 	r.comparePromoted()
 }

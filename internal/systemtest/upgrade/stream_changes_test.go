@@ -69,7 +69,7 @@ func (r *reader) compareValues(broker int, s *stream) {
 	must(r.t, err)
 	defer connection.Close()
 	ch := open(r.t, connection)
-	must(r.t, ch.Qos(int(s.Next), 0, false))
+	must(r.t, ch.Qos(allMessages, 0, false))
 	deliveries, err := ch.Consume(s.Name, "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
 	must(r.t, err)
 	for _, c := range s.Chunks {
@@ -171,22 +171,13 @@ func (r *reader) compareGaps() {
 
 func (r *reader) readAroundGap(broker int, g gapped) {
 	r.t.Helper()
-	read := func(offset int64) (amqp091.Delivery, <-chan *amqp091.Error) {
-		ch := connect(r.t, r.amqp[broker], "/")
-		closed := ch.NotifyClose(make(chan *amqp091.Error, 1))
-		must(r.t, ch.Qos(1, 0, false)) // The error must not overtake the message.
-		deliveries, err := ch.Consume(g.Name, "", false, false, false, false, amqp091.Table{"x-stream-offset": offset})
-		must(r.t, err)
-		d := next(r.t, deliveries)
-		if !bytes.Equal(d.Body, g.body(offset)) {
+	ch := connect(r.t, r.amqp[broker], "/")
+	must(r.t, ch.Qos(2, 0, false))
+	deliveries, err := ch.Consume(g.Name, "", false, false, false, false, amqp091.Table{"x-stream-offset": int64(0)})
+	must(r.t, err)
+	for _, offset := range []int64{0, 2} {
+		if d := next(r.t, deliveries); !bytes.Equal(d.Body, g.body(offset)) {
 			r.t.Fatalf(systemtest.BrokenPromise+"stream %s has %q at the offset %d, want %q", g.Name, d.Body, offset, g.body(offset))
 		}
-		return d, closed
-	}
-	read(2)
-	first, closed := read(0)
-	must(r.t, first.Ack(false))
-	if e := next(r.t, closed); e == nil || e.Code != amqp091.InternalError || !strings.HasSuffix(e.Reason, "read from offset 2") {
-		r.t.Errorf(systemtest.BrokenPromise+"the reader of %s got %v at the gap, want an error that names the offset 2", g.Name, e)
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -29,7 +31,7 @@ type stream struct {
 	// KeepsValues is set if the chunks keep their filter values, which a link then gets in a header.
 	KeepsValues bool `json:"keeps_values,omitempty"`
 
-	jumped uint64 // the offsets after Next that a promotion has left out
+	jumped uint64 // the offsets after Next that a promotion or a restore has left out
 }
 
 // chunk holds the messages of one frame. They have the same filter value, which is empty for none.
@@ -71,6 +73,7 @@ func (s *stream) add(c *streamtest.Client, producer, filter string) {
 	if last > 0 {
 		c.Publish(publisherID, last, "repeated")
 	}
+	s.Next, s.jumped = s.Next+s.jumped, 0
 	added := chunk{First: s.Next, Filter: filter, Bodies: []string{fmt.Sprint(producer, "-", last+1), fmt.Sprint(producer, "-", last+2)}}
 	if filter == "" {
 		c.Publish(publisherID, last+1, strings.Join(added.Bodies, " "))
@@ -152,6 +155,16 @@ func (w *writer) streams(life string) {
 	w.manifest.SuperStreams = append(w.manifest.SuperStreams, super)
 }
 
+// expectJumps notes how far the offsets of all streams have jumped. After a restore, that depends on the backup's age.
+func (r *reader) expectJumps() {
+	r.t.Helper()
+	for _, s := range r.manifest.Streams {
+		var stored apitypes.StoredOffsets
+		call(r.t, "GET", r.http[0], "/api/queues/%2F/"+s.Name+"/offsets", nil, &stored)
+		s.jumped = max(stored.Next, s.Next+chunks.JumpSize) - s.Next // compareOffsets reports a shorter jump.
+	}
+}
+
 // compareStreams reads every stream through every broker.
 func (r *reader) compareStreams() {
 	r.t.Helper()
@@ -204,11 +217,14 @@ func (r *reader) readStream(address string, s *stream) {
 	c.ExpectSilence(s.Name)
 }
 
+// allMessages is a prefetch that covers each stream.
+const allMessages = 1<<16 - 1
+
 // consumeStream compares a stream over AMQP 0-9-1.
 func (r *reader) consumeStream(broker int, s *stream) {
 	r.t.Helper()
 	ch := r.channel(broker, "/")
-	must(r.t, ch.Qos(int(s.Next), 0, false))
+	must(r.t, ch.Qos(allMessages, 0, false))
 	deliveries, err := ch.Consume(s.Name, "", false, false, false, false, amqp091.Table{"x-stream-offset": "first"})
 	must(r.t, err)
 	for _, c := range s.Chunks {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,6 +31,7 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 			unpacked := func() string {
 				dir := t.TempDir()
 				must(t, unpack(name+".tar.gz", dir))
+				recordStop(t, dir, m.Ended)
 				return dir
 			}
 			if m.Sites != nil {
@@ -47,6 +49,53 @@ func TestDataOfEarlierReleasesOpensIntact(t *testing.T) {
 	}
 }
 
+// recordStop gives a data set's brokers the file "time" of a broker that has stopped when they did. Releases up to 0.7.0
+// have no such file, so no time would pass until the first start.
+func recordStop(t *testing.T, dir string, at time.Time) {
+	t.Helper()
+	config := configOf(t.TempDir(), "b1", at)
+	b, err := broker.Start(t.Context(), config)
+	must(t, err)
+	must(t, b.Stop(t.Context()))
+	record, err := os.ReadFile(filepath.Join(config.Data, "time"))
+	must(t, err)
+	logs, err := filepath.Glob(filepath.Join(dir, "*", "log"))
+	must(t, err)
+	for _, log := range logs {
+		path := filepath.Join(filepath.Dir(log), "time")
+		if _, err := os.Stat(path); err != nil {
+			must(t, os.WriteFile(path, record, 0o600))
+		}
+	}
+}
+
+// If a wall clock was corrected while release 0.7.0 ran, its last entries seem that much older than they are.
+func TestTheFirstStartWithoutARecordOfTheTimeExpiresNothing(t *testing.T) {
+	for _, name := range []string{"testdata/41d4bf9c/stopped", "testdata/41d4bf9c/cluster"} {
+		m, err := readManifest(name + ".json")
+		must(t, err)
+		dir := t.TempDir()
+		must(t, unpack(name+".tar.gz", dir))
+		serveRemote(t, dir, m)
+		c, stop := serve(t, dir, m, m.Ended.Add(later))
+		r, compared := newReader(t, m, c), 0
+		for _, then := range m.Later {
+			if q := r.queue(then.Vhost, then.Name); len(then.Messages) < len(q.Messages) {
+				var found struct{ Messages int }
+				call(t, "GET", c.http[0], "/api/queues/"+url.PathEscape(q.Vhost)+"/"+url.PathEscape(q.Name), nil, &found)
+				compared++
+				if found.Messages < len(q.Messages) {
+					t.Errorf("%s: queue %s has %d messages, want at least %d", name, q.Name, found.Messages, len(q.Messages))
+				}
+			}
+		}
+		stop()
+		if compared == 0 {
+			t.Errorf("%s has no message that expires, want some", name)
+		}
+	}
+}
+
 // openTwice opens a data set with the current version of the broker, uses it, and opens it again. The
 // second time, the data set also holds data that the current version wrote.
 func openTwice(t *testing.T, dir string, m *manifest) {
@@ -54,6 +103,7 @@ func openTwice(t *testing.T, dir string, m *manifest) {
 	r := newReader(t, m, c)
 	if m.Backup {
 		restore(t, c, dir)
+		r.expectJumps()
 		r.adoptLinks()
 	}
 	r.compare()

@@ -406,6 +406,9 @@ func (w *writer) check(data string) {
 		restore(w.t, c, data)
 	}
 	r := newReader(w.t, &w.manifest, c)
+	if w.manifest.Backup {
+		r.expectJumps()
+	}
 	r.compare()
 	r.compareRecords()
 	r.compareKept(w.manifest.Backup)

@@ -301,6 +301,11 @@ func (m *Mount) FreeSpace(dir string) (free int64, err error) {
 	return free, err
 }
 
+// Volume describes a single file system without a limit of inodes.
+func (m *Mount) Volume(dir string) (files.Volume, error) {
+	return files.Volume{}, m.check("statfs", dir)
+}
+
 // description implements fs.FileInfo.
 type description struct {
 	name string

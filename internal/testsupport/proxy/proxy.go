@@ -43,11 +43,12 @@ type Proxy struct {
 	changed  sync.Cond // signals a change of mu.modes or mu.conns
 	mu       struct {
 		sync.Mutex
-		modes      [2]Mode           // by direction. Invariant: both are Broken, or neither
-		conns      map[net.Conn]bool // the open connections, to both sides
-		rewrite    func(io.Reader) io.Reader
-		records    bool
-		recordings []*Recording
+		modes          [2]Mode           // by direction. Invariant: both are Broken, or neither
+		conns          map[net.Conn]bool // the open connections, to both sides
+		rewrite        func(io.Reader) io.Reader
+		rewriteAnswers func(io.Reader) io.Reader
+		records        bool
+		recordings     []*Recording
 	}
 }
 
@@ -115,6 +116,13 @@ func (p *Proxy) Rewrite(through func(sent io.Reader) io.Reader) {
 	p.mu.rewrite = through
 }
 
+// RewriteAnswers is like Rewrite, for the bytes from the target.
+func (p *Proxy) RewriteAnswers(through func(received io.Reader) io.Reader) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.rewriteAnswers = through
+}
+
 // Close ends the proxy and waits for its goroutines. No other method may run at the same time.
 func (p *Proxy) Close() {
 	p.listener.Close()
@@ -133,11 +141,14 @@ func (p *Proxy) serve(near net.Conn) {
 		return
 	}
 	p.mu.Lock()
-	rewrite := p.mu.rewrite
+	rewrite, rewriteAnswers := p.mu.rewrite, p.mu.rewriteAnswers
 	p.mu.Unlock()
 	sent, received := p.recorded(near, far)
 	if rewrite != nil {
 		sent = rewrite(sent)
+	}
+	if rewriteAnswers != nil {
+		received = rewriteAnswers(received)
 	}
 	p.running.Go(func() { p.carry(received, far, near, fromTarget) })
 	p.carry(sent, near, far, toTarget)

@@ -223,9 +223,14 @@ func FuzzRoundTrip(f *testing.F) {
 		f.Add(c.m.RoutingKey, []byte(c.m.Properties), c.m.Body)
 	}
 	f.Fuzz(func(t *testing.T, key, properties, body []byte) {
-		if m := (Message{Exchange: key, RoutingKey: key, Properties: properties, Body: body}); len(key) <= 255 && len(properties) <= maxProperties && m.Properties.Valid() {
-			expectRoundTrip(t, new(Decoder), m)
+		m := Message{Exchange: key, RoutingKey: key, Properties: properties, Body: body}
+		if len(key) > 255 || len(properties) > maxProperties || !m.Properties.Valid() {
+			return
 		}
+		if id, isPresent := m.Properties.Text(amqp.FlagClusterID); isPresent && len(id) == 0 {
+			return // This only marks a message from MQTT, whose stored form lacks the mark.
+		}
+		expectRoundTrip(t, new(Decoder), m)
 	})
 }
 

@@ -46,8 +46,11 @@ func (e Endpoint) admit(request http.Header) (ws.HandshakeHeader, error) {
 	return ws.HandshakeHeaderHTTP{"Strict-Transport-Security": {e.HSTS}}, nil
 }
 
-// Upgrade answers a client's handshake, and returns a reader of its messages, and its headers Host, Origin and
-// Authorization. It chooses the first subprotocol that the client offers and that is in the list.
+// keptHeaders tell who a client is, and where it comes from.
+var keptHeaders = []string{"Origin", "Authorization", "Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
+
+// Upgrade answers a client's handshake, and returns a reader of its messages, and its header Host and the
+// keptHeaders. It chooses the first subprotocol that the client offers and that is in the list.
 func Upgrade(socket io.ReadWriter, at Endpoint, subprotocols []string) (*Reader, http.Header, error) {
 	header, request := http.Header{}, lines{bufio.NewReaderSize(io.LimitReader(socket, maxRequest), 1<<10)}
 	_, err := ws.Upgrader{
@@ -64,8 +67,8 @@ func Upgrade(socket io.ReadWriter, at Endpoint, subprotocols []string) (*Reader,
 			return nil
 		},
 		OnHeader: func(key, value []byte) error {
-			if name := string(key); name == "Origin" || name == "Authorization" {
-				header.Set(name, string(value))
+			if name := http.CanonicalHeaderKey(string(key)); slices.Contains(keptHeaders, name) {
+				header.Add(name, string(value))
 			}
 			return nil
 		},

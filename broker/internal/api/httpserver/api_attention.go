@@ -25,16 +25,20 @@ func (s *summaryHandlers) attention(w http.ResponseWriter, r *http.Request, args
 		cluster := s.broker.Cluster()
 		found = slices.Insert(found, 0, sampling.HealthAttention(cluster.Brokers)...)
 		found = slices.Insert(found, 0, sampling.OtherClusterAttention(cluster.Brokers)...)
+		found = append(found, sampling.ClockAttention(cluster.Brokers)...)
 		found = append(found, sampling.StandbyAttention(cluster.Standbys)...)
 		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)
 	}
 	writeJSON(w, found)
 }
 
-// shownTo removes from the cases the clients that the viewer may not see.
+// shownTo removes from the cases the clients and the files that the viewer may not see.
 func shownTo(v *viewer, found []apitypes.Attention) []apitypes.Attention {
 	for _, a := range found {
 		for i := range a.Cases {
+			if !v.has(monitoring) {
+				a.Cases[i].File = ""
+			}
 			if c := &a.Cases[i]; c.Channel != nil && !v.owns(c.Channel.User) {
 				c.Channel, c.ConsumerTag = nil, ""
 			}

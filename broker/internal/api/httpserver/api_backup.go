@@ -55,7 +55,7 @@ func (s *backupHandlers) backup(w http.ResponseWriter, r *http.Request, _ []stri
 	defer out.close()
 	_ = out.extend(out.control.SetReadDeadline, time.Time{}) // Clear the read deadline, because its expiry would cancel the request.
 	started := time.Now()
-	err := s.makeBackup(r.Context(), selected, isSet(r, "gaps"), out)
+	err := s.makeBackup(r.Context(), selected, isSet(r, "gaps"), backupResponse{out, w.Header()})
 	switch {
 	case err != nil && out.written == 0:
 		writeFailure(w, err)
@@ -66,6 +66,21 @@ func (s *backupHandlers) backup(w http.ResponseWriter, r *http.Request, _ []stri
 	default:
 		s.logChange(r, "a backup was made", "vhost", selected.Vhost, "queue", selected.Queue,
 			"bytes", out.written, "took", time.Since(started).Round(time.Millisecond))
+	}
+}
+
+// backupResponse implements backups.LossListener. It adds a header for each loss, up to maxLossHeaders.
+type backupResponse struct {
+	io.Writer
+	header http.Header
+}
+
+// maxLossHeaders keeps the headers within the 4 KiB that some proxies allow.
+const maxLossHeaders = 5
+
+func (b backupResponse) NoteLosses(losses []apitypes.SetAside) {
+	for _, loss := range losses[:min(len(losses), maxLossHeaders)] {
+		b.header.Add("X-Set-Aside", loss.String())
 	}
 }
 

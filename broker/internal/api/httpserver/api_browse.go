@@ -122,7 +122,7 @@ func (s *backlogHandlers) serveBrowse(w http.ResponseWriter, r *http.Request, ar
 	found, part, err := s.source.Browse(ctx, viewerOf(r).id, queue, selected, count, min(payload, maxPayload))
 	shown := make([]apitypes.BrowsedMessage, len(found))
 	for i := 0; i < len(found) && err == nil; i++ {
-		shown[i], err = browsedView(&found[i], part.Tag)
+		shown[i], err = browsedView(&found[i], part.Tag, s.clock.Date())
 	}
 	if err != nil {
 		writeFailure(w, err)
@@ -172,7 +172,7 @@ func idText(tag string, id entry.MessageID) *string {
 	return apitypes.OrNull(backlog.IDText(tag, id))
 }
 
-func browsedView(m *backlog.Message, tag string) (apitypes.BrowsedMessage, error) {
+func browsedView(m *backlog.Message, tag string, date time.Time) (apitypes.BrowsedMessage, error) {
 	var p amqp.Properties
 	if err := p.Parse(m.Properties); err != nil {
 		return apitypes.BrowsedMessage{}, fmt.Errorf("message %d: %w", m.ID, err)
@@ -189,7 +189,7 @@ func browsedView(m *backlog.Message, tag string) (apitypes.BrowsedMessage, error
 		v.State, v.Due = "delayed", m.Due/int64(time.Millisecond)
 	}
 	if m.EnqueuedAt > 0 {
-		age := max(time.Since(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()
+		age := max(date.Sub(time.Unix(0, m.EnqueuedAt)), 0).Milliseconds()
 		v.Age = &age
 	}
 	if m.InStream {

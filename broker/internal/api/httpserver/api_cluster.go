@@ -37,6 +37,9 @@ type ClusterAdmin interface {
 	// Replace readmits a broker that has lost its data. The broker becomes a new member, and Replace
 	// returns once that member has joined all groups. Errors are as for Transfer.
 	Replace(ctx context.Context, broker string) error
+	// Recover lets the queue groups without a majority go on from their survivors, or only describes that. It returns once
+	// they have leaders. Errors are as for Transfer.
+	Recover(context.Context, apitypes.RecoverRequest) (*apitypes.Recovery, error)
 	// The next five methods return once the change is committed. Errors are as for Transfer.
 	//   - Drain gives a broker's replicas and leadership to other brokers, as far as that is possible.
 	//   - Undrain gives the broker its share of replicas and leadership again.
@@ -139,7 +142,7 @@ func (s *clusterHandlers) transfer(w http.ResponseWriter, r *http.Request, _ []s
 }
 
 const (
-	// replaceTime is how long a replacement broker may take to become a member.
+	// replaceTime is how long a replacement broker may take to become a member, and a recovered group to get a leader.
 	replaceTime = 20 * time.Second
 	// decisionTime is the timeout for committing a change of the cluster.
 	decisionTime = 5 * time.Second
@@ -161,6 +164,21 @@ func (s *clusterHandlers) onMember(within time.Duration, do func(context.Context
 		defer cancel()
 		s.writeClusterChange(w, r, do(ctx, request.Broker), request)
 	}
+}
+
+// recoverGroups lets the groups that have lost their majority go on.
+func (s *clusterHandlers) recoverGroups(w http.ResponseWriter, r *http.Request, _ []string) {
+	var request apitypes.RecoverRequest
+	if !decode(w, r, &request) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), replaceTime)
+	defer cancel()
+	recovery, err := s.admin.Recover(ctx, request)
+	if err == nil && !request.DryRun { // The whole answer may list very many queues.
+		s.logChange(r, "cluster recover over http", "request", string(marshal(map[string]any{"given_up": recovery.GivenUp})))
+	}
+	writeResult(w, err, recovery)
 }
 
 // resize changes the number of replicas and of queue groups. It responds once the change is
@@ -281,6 +299,7 @@ func (s *clusterHandlers) clusterRoutes() []route {
 		{"cluster", monitoring, onGet(s.cluster)},
 		{"cluster/transfer", administrating, onPost(s.transfer)},
 		{"cluster/replace", administrating, onPost(s.onMember(replaceTime, s.admin.Replace))},
+		{"cluster/recover", administrating, onPost(s.recoverGroups)},
 		{"cluster/drain", administrating, onPost(s.onMember(decisionTime, s.admin.Drain))},
 		{"cluster/undrain", administrating, onPost(s.onMember(decisionTime, s.admin.Undrain))},
 		{"cluster/remove", administrating, onPost(s.onMember(decisionTime, s.admin.Remove))},

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -22,7 +22,7 @@ func (s *Server) newSessions() *websession.Sessions {
 		_, err := s.submit(ctx, edit{ops: op})
 		return err
 	}
-	return websession.New(websession.Config{View: s.topology.View, Change: change, Lifetime: s.config.SessionTime})
+	return websession.New(websession.Config{View: s.topology.View, Change: change, Clock: s.clock, Lifetime: s.config.SessionTime})
 }
 
 // login handles /api/login. A POST checks a name and password, sent as JSON or as a form, and

@@ -213,7 +213,7 @@ func (s *mqttHandlers) previewRetained(w http.ResponseWriter, r *http.Request, a
 			p.add(m.Topic(), m.Version())
 			p.Messages++
 			if len(p.Values) < previewedValues {
-				p.Values = append(p.Values, retainedExcerpt(m))
+				p.Values = append(p.Values, s.retainedExcerpt(m))
 			}
 		}
 	}

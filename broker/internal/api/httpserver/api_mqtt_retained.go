@@ -7,7 +7,6 @@ import (
 	"iter"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttserver"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -20,6 +19,7 @@ var errSlowSearch = errors.New("the search took too long: use a narrower filter"
 
 // retainedSearch finds the retained messages that a request selects, and that its viewer may read.
 type retainedSearch struct {
+	now         int64 // the cluster's time, in milliseconds
 	snapshot    iter.Seq[*mqttstate.Retained]
 	rights      *topicRights
 	text        []byte // ?search, in lower case
@@ -37,6 +37,7 @@ func (s *mqttHandlers) searchRetained(r *http.Request, mqtt MQTTSessions, vhost,
 		rights:      s.topicRights(r, mqtt, vhost, users.Read, filter),
 		text:        appendLower(nil, []byte(r.URL.Query().Get("search"))),
 		shouldAbort: abortCheck(r),
+		now:         s.clock.Now().UnixMilli(),
 	}
 	if !mqttstate.IsFilter(filter) {
 		f.err = apitypes.Invalid("filter: want a topic, in which + may stand for one level, and a final # for the rest")
@@ -57,14 +58,14 @@ func (f *retainedSearch) all(yield func(*mqttstate.Retained) bool) {
 	if f.failure() != nil {
 		return
 	}
-	now, looked := time.Now().UnixMilli(), 0
+	looked := 0
 	for m := range f.snapshot {
 		looked++
 		if f.shouldAbort(looked) {
 			f.err = errSlowSearch
 			return
 		}
-		if m.HasExpired(now) || !f.rights.allowsTopic(m.Topic()) {
+		if m.HasExpired(f.now) || !f.rights.allowsTopic(m.Topic()) {
 			continue
 		}
 		f.readable++
@@ -118,13 +119,13 @@ func writeFound[T, V any](w http.ResponseWriter, r *http.Request, f *retainedSea
 	}
 }
 
-func retainedExcerpt(m *mqttstate.Retained) apitypes.MQTTMessage {
-	return mqttserver.DescribeRetained(m, false)
+func (s *mqttHandlers) retainedExcerpt(m *mqttstate.Retained) apitypes.MQTTMessage {
+	return mqttserver.DescribeRetained(m, false, s.clock)
 }
 
 func (s *mqttHandlers) retainedList(w http.ResponseWriter, r *http.Request, args []string, mqtt MQTTSessions) {
 	f := s.searchRetained(r, mqtt, args[0], cmp.Or(r.URL.Query().Get("filter"), "#"))
-	writeFound(w, r, f, f.all, retainedExcerpt)
+	writeFound(w, r, f, f.all, s.retainedExcerpt)
 }
 
 // retainedTree lists one level of the tree of topics. O(messages below it).
@@ -140,7 +141,7 @@ func (s *mqttHandlers) retainedTree(w http.ResponseWriter, r *http.Request, args
 		topic := form.AppendTopic(nil, []byte(b.Key+".")) // Sparkplug's first level has its dot only before another level.
 		view := apitypes.MQTTBranch{Topic: string(topic[:len(topic)-1]), Below: b.Below}
 		if b.Own != nil {
-			view.Message = new(retainedExcerpt(b.Own))
+			view.Message = new(s.retainedExcerpt(b.Own))
 		}
 		return view
 	})
@@ -162,5 +163,5 @@ func (s *mqttHandlers) retainedMessage(w http.ResponseWriter, r *http.Request, a
 		writeFailure(w, cmp.Or(f.failure(), apitypes.ErrNotFound))
 		return
 	}
-	writeJSON(w, mqttserver.DescribeRetained(found, true))
+	writeJSON(w, mqttserver.DescribeRetained(found, true, s.clock))
 }

@@ -33,7 +33,7 @@ type listedSession struct {
 	incomplete bool
 }
 
-func (v *listedSession) view() apitypes.MQTTSession {
+func (v *listedSession) view(now time.Time) apitypes.MQTTSession {
 	view := apitypes.MQTTSession{
 		Vhost: v.vhost, ClientID: v.Client, User: v.User, Address: v.Address, HasWill: len(v.Will) > 0,
 		Subscriptions: v.CountSubscriptions(), Messages: v.messages, Incomplete: v.incomplete, LeftBecause: v.Departure,
@@ -44,7 +44,7 @@ func (v *listedSession) view() apitypes.MQTTSession {
 	if v.Left == 0 {
 		view.Node = apitypes.OrNull(v.Broker)
 	} else {
-		view.AwaySeconds = new(max(0, time.Now().UnixMilli()-v.Left) / 1000) // Another broker's clock may be ahead.
+		view.AwaySeconds = new(max(0, now.UnixMilli()-v.Left) / 1000) // Another broker's time may be a little ahead.
 	}
 	if v.Expiry != math.MaxUint32 {
 		view.ExpirySeconds = new(v.Expiry)
@@ -72,7 +72,7 @@ func sessionOrder(field string) func(a, b *listedSession) int {
 }
 
 // sessionFilter returns the test that a request's parameters describe.
-func sessionFilter(q url.Values) (func(*mqttstate.Session) bool, error) {
+func sessionFilter(q url.Values, now time.Time) (func(*mqttstate.Session) bool, error) {
 	hasName, err := nameFilter(q.Get("name"), q.Get("use_regex") == "true")
 	if err != nil {
 		return nil, apitypes.Invalid("name is not a regular expression: %v", err)
@@ -82,7 +82,7 @@ func sessionFilter(q url.Values) (func(*mqttstate.Session) bool, error) {
 	if onlyAway && err != nil {
 		return nil, apitypes.Invalid("away_seconds: want the number of seconds for which a session's client must have been away")
 	}
-	latest := time.Now().UnixMilli() - 1000*int64(seconds)
+	latest := now.UnixMilli() - 1000*int64(seconds)
 	client, user, address, stem := q["client_id"], q["user"], q["address"], q["stem"]
 	fits := func(wanted []string, value string) bool { return wanted == nil || slices.Contains(wanted, value) }
 	return func(s *mqttstate.Session) bool {
@@ -99,7 +99,7 @@ func sessionFilter(q url.Values) (func(*mqttstate.Session) bool, error) {
 // selectSessions returns the sessions that a request selects, in no order, and the number of all in its vhosts.
 // On failure it writes the error response.
 func (s *mqttHandlers) selectSessions(w http.ResponseWriter, r *http.Request, args []string) (list []*listedSession, all int, ok bool) {
-	isWanted, err := sessionFilter(r.URL.Query())
+	isWanted, err := sessionFilter(r.URL.Query(), s.clock.Now())
 	if err != nil {
 		writeFailure(w, err)
 		return nil, 0, false
@@ -162,7 +162,7 @@ func (s *mqttHandlers) mqttSessions(w http.ResponseWriter, r *http.Request, args
 	if field != "messages" {
 		s.countBacklogs(w, r, mqtt, list[first:last], false)
 	}
-	items := narrowedViews(r, list[first:last], func(v **listedSession) apitypes.MQTTSession { return (*v).view() })
+	items := narrowedViews(r, list[first:last], func(v **listedSession) apitypes.MQTTSession { return (*v).view(s.clock.Now()) })
 	if isPaged {
 		wanted.write(w, items, last-first, len(list), all)
 	} else {
@@ -213,7 +213,7 @@ func (s *mqttHandlers) mqttSession(w http.ResponseWriter, r *http.Request, args 
 		return
 	}
 	s.countBacklogs(w, r, mqtt, []*listedSession{v}, true)
-	d := apitypes.MQTTSessionDetails{MQTTSession: v.view(), WillDelaySeconds: v.WillDelay, Filters: []apitypes.MQTTFilter{}}
+	d := apitypes.MQTTSessionDetails{MQTTSession: v.view(s.clock.Now()), WillDelaySeconds: v.WillDelay, Filters: []apitypes.MQTTFilter{}}
 	d.Queues, _ = s.queueLengths(v.vhost, append(s.ownQueues(v.vhost, v.Session), v.SharedQueues()...))
 	if v.connected != nil {
 		d.Connection = v.connected.Connection

@@ -1,6 +1,8 @@
 package httpserver
 
 import (
+	"cmp"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"net/http"
@@ -50,6 +52,40 @@ func (s *nodeHandlers) nodes(w http.ResponseWriter, r *http.Request, _ []string)
 		}
 		return newPeerView(b)
 	})
+}
+
+// nodesWithLogs describes each broker that answers, with its log.
+func (s *Server) nodesWithLogs(ctx context.Context) []apitypes.Node {
+	source := s.config.Source
+	own := source.Node()
+	own.Log = new(source.Log())
+	nodes := []apitypes.Node{own}
+	for _, a := range s.peers.others.askAll(ctx, source, question{Method: http.MethodGet}, inquiry{path: "nodes/", named: true, to: source.Others()}) {
+		var node apitypes.Node
+		if a.decode(&node) && node.Log != nil {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// SetAside returns the losses of all brokers that answer.
+func (s *Server) SetAside(ctx context.Context) (losses []apitypes.SetAside) {
+	for _, node := range s.nodesWithLogs(ctx) {
+		losses = append(losses, node.Log.SetAside...)
+	}
+	return losses
+}
+
+// DiskRooms returns for each broker that answers how many bytes its log may grow until the disk alarm.
+func (s *Server) DiskRooms(ctx context.Context) map[string]int64 {
+	rooms := make(map[string]int64)
+	for _, node := range s.nodesWithLogs(ctx) {
+		if free := cmp.Or(node.Log.FreeBytes, node.DiskFree); free > 0 { // Releases up to 0.7.0 have only DiskFree.
+			rooms[node.Name] = free - node.DiskFreeLimit
+		}
+	}
+	return rooms
 }
 
 // node also finds a broker under rabbit@NAME, because Nagios's checks build that name from the host's.

@@ -96,6 +96,10 @@ func (s *queueHandlers) queue(w http.ResponseWriter, r *http.Request, args []str
 	if found := shownTo(viewerOf(r), s.sampler.QueueAttention(q.Key())); len(found) > 0 {
 		v.AttentionDetails = &found
 	}
+	if v.CountsUnknown {
+		writeObject(w, r, withoutCounts(withSoleConsumer(v, list)))
+		return
+	}
 	writeObject(w, r, withSoleConsumer(v, list))
 }
 

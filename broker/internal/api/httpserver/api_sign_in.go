@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -80,6 +80,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 		return nil, errTokensOnly
 	}
 	given := login.Credentials{User: user, Password: password, Remote: remote.Addr(r), Vhost: vhostInPath(pathOf(r))}
+	given.Page.IsIndirect = login.IsIndirect(r)
 	if s.config.CORS.trustIn(r) == anyPage {
 		given.Page.Origin = r.Header.Get("Origin")
 	}

@@ -80,6 +80,8 @@ func TestChangesOfTheCluster(t *testing.T) {
 		{"replace", `{"broker": "b9"}`, apitypes.NotFound("there is no other broker \"b9\""), 404, `there is no other broker`, "replace b9"},
 		{"replace", b3, apitypes.Refused("b3 has its data"), 409, `"reason":"b3 has its data"`, "replace b3"},
 		{"replace", b3, errors.New("b3 is not a member yet"), 503, "not a member yet", "replace b3"},
+		{"recover", `{"force": true, "brokers": ["b3"]}`, nil, 200, `"given_up":["b3"]`, "recover true"},
+		{"recover", `{}`, apitypes.Refused("start b3"), 409, `"reason":"start b3"`, "recover false"},
 		{"replace", `{}`, nil, 400, "NAME", ""},
 		{"drain", b3, nil, 200, `{"broker":"b3"}`, "drain b3"},
 		{"spread", `{}`, nil, 200, `{}`, "spread"},

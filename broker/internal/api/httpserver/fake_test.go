@@ -86,6 +86,10 @@ func (f *fakeSource) change(what ...any) error {
 	return f.changeError
 }
 
+func (f *fakeSource) Recover(_ context.Context, r apitypes.RecoverRequest) (*apitypes.Recovery, error) {
+	return &apitypes.Recovery{GivenUp: r.Brokers}, f.change("recover", r.Force)
+}
+
 func (f *fakeSource) Replace(_ context.Context, b string) error { return f.change("replace", b) }
 func (f *fakeSource) Drain(_ context.Context, b string) error   { return f.change("drain", b) }
 func (f *fakeSource) Undrain(_ context.Context, b string) error { return f.change("undrain", b) }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 )
 
 // local is the part of this broker that all handlers share.
@@ -22,6 +23,7 @@ type local struct {
 	sampler       *sampling.Sampler
 	limiters      limiters
 	logger        *slog.Logger
+	clock         *clustertime.Clock
 	self          func() string // the broker's name
 }
 
@@ -40,7 +42,7 @@ type localSource interface {
 
 func newLocal(c *Config) *local {
 	return &local{
-		broker: c.Source, topology: c.Source, authenticator: c.Authenticator, jobs: c.Jobs, limiters: newLimiters(), logger: c.Logger,
+		broker: c.Source, topology: c.Source, authenticator: c.Authenticator, jobs: c.Jobs, limiters: newLimiters(), logger: c.Logger, clock: c.Clock,
 		self: sync.OnceValue(func() string { return c.Source.Node().Name }), // Source.Node is slow, and list responses need the name often.
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"net/url"
 
 	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 )
 
 // alsoBelow serves the paths of next with and without a prefix. The mux holds those paths that belong

@@ -18,16 +18,18 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 )
 
 // Config configures a Server.
 type Config struct {
-	Source        Source        // required
-	Authenticator Authenticator // required
-	Control       Control       // required
-	ClusterAdmin  ClusterAdmin  // required
-	Messages      Messages      // required
-	Offsets       Offsets       // required
+	Source        Source             // required
+	Authenticator Authenticator      // required
+	Control       Control            // required
+	ClusterAdmin  ClusterAdmin       // required
+	Messages      Messages           // required
+	Offsets       Offsets            // required
+	Clock         *clustertime.Clock // may be nil
 	// Jobs is required. It is called only after Authenticator.Opened has returned nil.
 	Jobs func() Jobs
 	// Metrics is required. The caller creates it, because other components start counting before the

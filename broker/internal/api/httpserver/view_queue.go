@@ -13,13 +13,37 @@ import (
 // queueViewer returns a function that builds a queue's view with the requested history. If the
 // history would be too large for the given number of queues, queueViewer writes an error response
 // and returns false.
-func (s *queueHandlers) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) apitypes.Queue, ok bool) {
+func (s *queueHandlers) queueViewer(w http.ResponseWriter, r *http.Request, queues int) (view func(*apitypes.Queue) any, ok bool) {
 	requested := windowsOf(r)
 	if queues*s.sampler.NumbersPerQueue(requested) > maxNumbers {
 		badRequest(w, fmt.Sprintf("too much history for %d queues: ask for fewer queues (page, page_size), or for fewer samples (lengths_incr, msg_rates_incr)", queues))
 		return nil, false
 	}
-	return func(q *apitypes.Queue) apitypes.Queue { return s.queueView(q, requested) }, true
+	return func(q *apitypes.Queue) any {
+		v := s.queueView(q, requested)
+		if v.CountsUnknown {
+			return withoutCounts(detailedQueue{Queue: v})
+		}
+		return v
+	}, true
+}
+
+// uncountedQueue hides a queue's counts behind fields that JSON omits.
+type uncountedQueue struct {
+	detailedQueue
+	Consumers    struct{} `json:"consumers,omitzero"`
+	Messages     struct{} `json:"messages,omitzero"`
+	Ready        struct{} `json:"messages_ready,omitzero"`
+	Unacked      struct{} `json:"messages_unacknowledged,omitzero"`
+	Delayed      struct{} `json:"messages_delayed,omitzero"`
+	Bytes        struct{} `json:"message_bytes,omitzero"`
+	BytesReady   struct{} `json:"message_bytes_ready,omitzero"`
+	BytesUnacked struct{} `json:"message_bytes_unacknowledged,omitzero"`
+}
+
+func withoutCounts(q detailedQueue) uncountedQueue {
+	q.QueueStorage = nil
+	return uncountedQueue{detailedQueue: q}
 }
 
 // queueView adds rates, history and derived fields to a queue.

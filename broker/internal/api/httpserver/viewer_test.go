@@ -53,7 +53,8 @@ func TestUserTagsControlAccessToRoutes(t *testing.T) {
 	changes := []asked{
 		{"PUT", "users/x", notAdmin}, {"DELETE", "users/guest", notAdmin}, {"PUT", "permissions/%2f/mgmt", notAdmin},
 		{"DELETE", "permissions/%2f/guest", notAdmin}, {"PUT", "vhosts/x", notAdmin}, {"DELETE", "vhosts/%2f", notAdmin},
-		{"POST", "cluster/transfer", notAdmin}, {"POST", "cluster/replace", notAdmin}, {"DELETE", connection, notObject},
+		{"POST", "cluster/transfer", notAdmin}, {"POST", "cluster/replace", notAdmin}, {"POST", "cluster/recover", notAdmin},
+		{"DELETE", connection, notObject},
 	}
 	gets := func(paths []string, refusal string) (list []asked) {
 		for _, path := range paths {

@@ -27,7 +27,7 @@ var table = []family{
 		{gauge, "", "process_open_fds", "Open files and sockets.", one(func(s *snapshot) int { return s.node().FilesUsed })},
 		{gauge, "", "process_open_tcp_sockets", "Connections of clients.", one(func(s *snapshot) int { return s.totals().Connections })},
 		{gauge, "memory_used_bytes", "process_resident_memory_bytes", "Memory that the broker uses.", one(func(s *snapshot) int64 { return s.node().MemoryUsed })},
-		{gauge, "disk_free_bytes", "disk_space_available_bytes", "Free space on the data directory's file system.", one(func(s *snapshot) int64 { return s.node().DiskFree })},
+		{gauge, "disk_free_bytes", "disk_space_available_bytes", "Free space on the data directory's fullest file system.", one(func(s *snapshot) int64 { return s.node().DiskFree })},
 	}},
 	{standard, "node_metrics", []metric{
 		{gauge, "", "process_max_fds", "Limit on open files and sockets.", one(func(s *snapshot) int { return s.node().FilesTotal })},
@@ -203,6 +203,7 @@ var table = []family{
 		{gauge, "log_live_bytes", "", "Bytes of write-ahead log entries that are still needed.", one(func(s *snapshot) int64 { return s.log().LiveBytes })},
 		{gauge, "log_segments", "", "Segment files of the write-ahead log.", one(func(s *snapshot) int { return s.log().Segments })},
 		{counter, "log_compactions_total", "", "Segments that compaction has dropped.", one(func(s *snapshot) uint64 { return s.log().Compactions })},
+		{counter, "log_damaged_entries_total", "", "Entries of the write-ahead log that were found damaged, whether they could be repaired or not.", one(func(s *snapshot) uint64 { return s.log().DamagedEntries })},
 		{gauge, "stream_disk_bytes", "", "Bytes of the streams' files on disk.", one(func(s *snapshot) int64 { return s.log().StreamBytes })},
 		{counter, "stream_files_damaged_total", "", "Times that a stream's file was found damaged or missing. The count keeps rising while no other replica has the data.", one(func(s *snapshot) uint64 { return s.log().StreamDamage })},
 		{counter, "stream_replay_paused_seconds_total", "", "Time for which replays of streams have paused for queues, summed over the readers.", total(func(t totals) float64 { return t.ReplayPauses })},

@@ -114,6 +114,9 @@ func (s *Source) Cluster() apitypes.Cluster {
 	for i := range v.Brokers {
 		v.Brokers[i].Zone = members.ZoneOf(v.Brokers[i].Name)
 		v.Brokers[i].Health = s.Membership.Health.Of(v.Brokers[i].Name)
+		if v.Brokers[i].Running {
+			v.Brokers[i].ClockAhead = s.Membership.Clock.Wrong(v.Brokers[i].Name).Milliseconds()
+		}
 	}
 	v.Sites = s.Site.Describe()
 	v.ZoneRisks = placement.ZoneRisks(members)

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/recovery"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -39,11 +40,12 @@ type ClusterAdmin struct {
 	cluster  *cluster.Cluster
 	member   *membership.Member
 	site     *standby.Site
+	recovery *recovery.Service
 }
 
 func (a *ClusterAdmin) open(c Components) {
 	a.layout, a.gateways, a.metadata = c.Layout, c.Gateways, c.Metadata
-	a.cluster, a.member, a.site = c.Membership, c.Member, c.Site
+	a.cluster, a.member, a.site, a.recovery = c.Membership, c.Member, c.Site, c.Recovery
 }
 
 // Drain implements httpserver.ClusterAdmin. It returns once the change is committed. Source.Groups shows
@@ -256,15 +258,27 @@ func (a *ClusterAdmin) Replace(ctx context.Context, name string) error {
 	case !placement.IsReplacement(id):
 		return apitypes.Refused("%s has data of its own, or has only just started", name)
 	}
-	for g, w := range a.gateways.All() {
-		if leader, _ := w.Known(); leader == "" && g < entry.Volatile && a.layout.HasReplica(name, g) {
-			return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas first; "+
-				`if most of its replicas are lost, continue from a survivor with mirrormq recover: see "A majority is lost for good" under "Troubleshooting" in the manual`, g, name)
+	for g := range a.gateways.All() {
+		if g >= entry.Volatile || !a.layout.HasReplica(name, g) || a.recovery.HasLeader(g) {
+			continue
 		}
+		if lost := a.recovery.Advise(ctx); lost != nil {
+			return apitypes.Refused("%s", lost.Advice)
+		}
+		return apitypes.Refused("group %d, which %s had a replica of, has no leader: start the brokers with its other replicas, and try again", g, name)
 	}
 	c.Replacements.Replace(name, id)
 	if err := c.Elections.AwaitMembers(ctx, name, func(m replicate.Members) bool { return m.Has(id) }); err != nil {
 		return fmt.Errorf("%s is not a member yet: a majority of the brokers must be reachable: %w", name, err)
 	}
 	return nil
+}
+
+// Recover implements httpserver.ClusterAdmin. It works before the broker is ready, which it may never become while a
+// group has no leader.
+func (a *ClusterAdmin) Recover(ctx context.Context, request apitypes.RecoverRequest) (*apitypes.Recovery, error) {
+	if err := a.broker.Opened(); err != nil {
+		return nil, err
+	}
+	return a.recovery.Recover(ctx, request)
 }

@@ -37,5 +37,5 @@ func (m *MQTTSessions) MQTTLimits() mqttstate.Limits { return m.metadata.MQTTLim
 func (m *MQTTSessions) CatchUpOnMQTT(ctx context.Context) error { return m.metadata.CatchUp(ctx) }
 
 func (m *MQTTSessions) steward() *mqttsteward.Config {
-	return &mqttsteward.Config{Broker: m.name, Store: m.metadata, Sessions: m.server.Sessions, PublishWill: m.server.PublishWill}
+	return &mqttsteward.Config{Broker: m.name, Store: m.metadata, Sessions: m.server.Sessions, Clock: m.server.Clock, PublishWill: m.server.PublishWill}
 }

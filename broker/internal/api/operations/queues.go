@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -226,7 +227,8 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 			for i, c := range counts {
 				q := &queues[indexes[i]]
 				q.Stale, q.Epoch = term == 0, counting.Epoch(id, term, &c)
-				addMessages(q, &c)
+				q.CountsUnknown = state == stateMinority || (q.Stale && c.Messages() == 0)
+				addMessages(q, &c, s.Membership.Clock)
 				q.Consumers, q.Events, q.Gauges, q.GetsDeadLetters = c.Consumers, c.Events, c.Gauges, c.GetsDeadLetters
 				if records[indexes[i]].IsStream() {
 					q.QueueStream = streamOf(&c)
@@ -244,7 +246,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 
 // addMessages adds a group's message counts to q. It divides the bytes in proportion to the counts,
 // because the bytes of ready, unacked and delayed messages are not tracked separately.
-func addMessages(q *apitypes.Queue, c *gateway.QueueCounts) {
+func addMessages(q *apitypes.Queue, c *gateway.QueueCounts, clock *clustertime.Clock) {
 	q.ExtraMemory += c.ExtraMemory
 	if all := c.Messages(); all > 0 {
 		bytesOf := func(messages uint64) uint64 { return uint64(float64(c.Bytes) * float64(messages) / float64(all)) }
@@ -253,10 +255,11 @@ func addMessages(q *apitypes.Queue, c *gateway.QueueCounts) {
 		q.Delayed, q.Bytes = q.Delayed+c.Delayed, q.Bytes+c.Bytes
 	}
 	if c.Delayed > 0 {
-		due := time.Now().Add(c.DueIn).UnixMilli()
+		due := clock.Date().Add(c.DueIn).UnixMilli()
 		q.NextDue = min(cmp.Or(q.NextDue, due), due)
 	}
-	if at := time.Unix(0, c.Oldest); c.Oldest > 0 && (q.Oldest.IsZero() || at.Before(q.Oldest)) {
+	// q.Oldest only gives ages, which count on this broker's wall clock.
+	if at := time.Unix(0, c.Oldest).Add(clock.OwnError()); c.Oldest > 0 && (q.Oldest.IsZero() || at.Before(q.Oldest)) {
 		q.Oldest = at
 	}
 }
@@ -273,13 +276,15 @@ func (s *Source) Home(id entry.GroupID) (leader string, members []string) {
 	return leader, members
 }
 
+const stateMinority = "minority"
+
 // stateOf returns a queue's state in RabbitMQ's words. It checks the majority first, because a leader
 // without a majority confirms nothing.
 func stateOf(leader string, members, living []string) string {
 	lives := func(name string) bool { return slices.Contains(living, name) }
 	switch {
 	case len(members) > 1 && !placement.IsMajority(members, lives):
-		return "minority"
+		return stateMinority
 	case lives(leader):
 		return "running"
 	}

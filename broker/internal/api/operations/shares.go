@@ -23,6 +23,7 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 	v.RebalancesLeft = steps
 	v.GroupsBy = string(members.GroupsBy)
 	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.Spreader.QueuesToSpread(members)
+	v.Lost = s.Recovery.Advise(s.Life.Context())
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
 		b := &members.Brokers[i]

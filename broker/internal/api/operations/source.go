@@ -25,10 +25,12 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/membership"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/broker/internal/node/recovery"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/servers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
@@ -82,8 +84,10 @@ type Components struct {
 	Membership *cluster.Cluster
 	Member     *membership.Member
 	Site       *standby.Site
+	Recovery   *recovery.Service
 	Counters   *counting.Counters
 	Bodies     *bodies.Source
+	Damage     *damage.Mender
 	Events     *eventexchange.Switch
 	// Budgets describes the budgets of memory that don't belong to clients.
 	Budgets func() []figures.Budget
@@ -210,7 +214,7 @@ func (s *Source) Node() apitypes.Node {
 	node := apitypes.Node{
 		Name: s.Name, Started: s.Started, DataDirectory: s.Data, Listeners: s.Listeners.Describe(s.Name),
 		MemoryUsed: r.MemoryUsed, MemoryLimit: r.MemoryLimit, MemoryAlarm: r.MemoryAlarm,
-		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm,
+		DiskFree: r.DiskFree, DiskFreeLimit: r.DiskFreeLimit, DiskAlarm: r.DiskAlarm, DiskShortage: r.DiskShortage,
 		SocketsTotal: s.MaxConnections, CertificateEnds: s.Listeners.CertificateEnds(),
 	}
 	node.Plugins = protocolconf.Plugins(s.Listeners.Rows(), s.isOpen.Load() && s.Events.IsOn())
@@ -232,9 +236,11 @@ func (s *Source) Node() apitypes.Node {
 func (s *Source) Log() apitypes.Log {
 	stats := s.Store.Stats()
 	log := apitypes.Log{DiskBytes: stats.DiskBytes, LiveBytes: stats.LiveBytes, Segments: stats.Segments, Compactions: stats.Compactions}
+	log.FreeBytes, _ = s.Store.FreeSpace() // 0 means that it is unknown.
 	if !s.isOpen.Load() {
 		return log
 	}
+	log.DamagedEntries, log.SetAside = s.Damage.Suspects.Found(), s.Damage.Notes.List()
 	log.StreamDamage = s.Counters.StreamDamage.Load()
 	for id, g := range s.QueueGroups.All() {
 		if files := g.Streams(); files != nil {
@@ -246,6 +252,17 @@ func (s *Source) Log() apitypes.Log {
 		}
 	}
 	return log
+}
+
+// damageCases returns the messages that a broker has set aside, and the gaps in its streams.
+func damageCases(broker string, log apitypes.Log) (cases []apitypes.Case) {
+	for _, one := range log.SetAside {
+		cases = append(cases, apitypes.Case{Vhost: one.Vhost, Queue: one.Queue, Messages: one.Messages, Broker: broker, File: one.File, Cause: one.Definitions})
+	}
+	for _, gap := range log.StreamGaps {
+		cases = append(cases, apitypes.Case{Vhost: gap.Vhost, Queue: gap.Queue, Messages: gap.Last - gap.First + 1, Broker: broker})
+	}
+	return cases
 }
 
 // maxShownGaps bounds apitypes.Log.StreamGaps.

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
@@ -193,7 +192,7 @@ func (s *Source) lagAge(ctx context.Context, r *apitypes.StreamReader) *int64 {
 	if !known {
 		return nil
 	}
-	return new(max(time.Now().UnixMilli()-millis, 0))
+	return new(max(s.Membership.Clock.Date().UnixMilli()-millis, 0))
 }
 
 // readersBehind returns the cases of the readers that retention has overtaken, or soon will.

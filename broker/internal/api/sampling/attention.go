@@ -172,6 +172,7 @@ type clientCases struct {
 	stuck      map[apitypes.QueueName][]apitypes.Case
 	loops      map[apitypes.QueueName]apitypes.Case
 	unroutable map[apitypes.QueueName]apitypes.Case
+	damaged    []apitypes.Case
 }
 
 // newClientCases merges the cases of all brokers. A queue has at most one case of a loop, and an
@@ -182,6 +183,7 @@ func newClientCases(reported apitypes.ClientCases) clientCases {
 		stuck:      map[apitypes.QueueName][]apitypes.Case{},
 		loops:      map[apitypes.QueueName]apitypes.Case{},
 		unroutable: map[apitypes.QueueName]apitypes.Case{},
+		damaged:    reported[apitypes.ReasonDamaged],
 	}
 	for _, one := range reported[apitypes.ReasonStuckConsumers] {
 		name := apitypes.QueueName{Vhost: one.Vhost, Name: one.Queue}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // maxShownCases limits the cases that a response lists for each reason.
@@ -14,11 +15,16 @@ const maxShownCases = 20
 var advice = []apitypes.Attention{
 	{
 		Reason: apitypes.ReasonUnavailable,
-		Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its replicas.",
+		Advice: "Start or reconnect the queue's brokers. A queue needs a majority of its replicas. " +
+			"If those are lost for good, run mirrormq recover, which first shows what may be missing.",
+	},
+	{
+		Reason: apitypes.ReasonDamaged,
+		Advice: "Check the disk. If messages are lost, publish them again, or restore them from a backup. Deleting the named file ends this notice.",
 	},
 	{
 		Reason: apitypes.ReasonWaitsForRoom,
-		Advice: "Consume the queues that get these messages. To end an alarm, purge a large queue, or give the brokers more room. The messages stay here until then.",
+		Advice: "The messages stay here until then.", // It follows the sentences from shortageAdvice.
 	},
 	{
 		Reason: apitypes.ReasonDiscarding,
@@ -34,7 +40,7 @@ var advice = []apitypes.Attention{
 	},
 	{
 		Reason: apitypes.ReasonNotMirrored,
-		Advice: "The queue is in one broker's memory, and is lost with that broker. Empty it, delete it, and declare it again: the new one is replicated.",
+		Advice: apitypes.NotMirroredAdvice,
 	},
 	{
 		Reason: apitypes.ReasonNearLimit,
@@ -70,6 +76,23 @@ var advice = []apitypes.Attention{
 
 // retryAdvice replaces the advice to purge messages or let them expire, if a queue receives dead letters.
 const retryAdvice = "Fix the cause of the dead letters, then retry them on the page or with mirrormq retry. Other messages need consumers."
+
+// shortageAdvice returns a sentence for each thing that the queues of the cases wait for.
+func shortageAdvice(cases []apitypes.Case) (text string) {
+	lacks := func(s figures.Shortage) bool {
+		return slices.ContainsFunc(cases, func(c apitypes.Case) bool { return c.Cause == s.String() })
+	}
+	if lacks(figures.LacksMemory) || lacks(figures.LacksDisk) {
+		text += "Consume or purge a large queue, or give the brokers more room. "
+	}
+	if lacks(figures.LacksTargetRoom) {
+		text += "Consume the full dead-letter queue, or raise its limit. "
+	}
+	if lacks(figures.LacksTarget) {
+		text += "Give the queue a dead-letter exchange that leads to a queue. "
+	}
+	return text
+}
 
 // findings collects cases by reason. It has the order of advice.
 type findings []apitypes.Attention
@@ -130,6 +153,11 @@ func (f findings) addQueue(name apitypes.QueueName, q *queueSample, clients *cli
 
 // withCases returns the reasons that have cases. The result is never nil.
 func (f findings) withCases() []apitypes.Attention {
+	for i, a := range f {
+		if a.Reason == apitypes.ReasonWaitsForRoom {
+			f[i].Advice = shortageAdvice(a.Cases) + a.Advice
+		}
+	}
 	return slices.DeleteFunc(f, func(a apitypes.Attention) bool { return a.Count == 0 })
 }
 
@@ -141,6 +169,11 @@ func (s *Sampler) Attention(vhosts map[string]bool) []apitypes.Attention {
 	for name, q := range s.mu.queues {
 		if q.after.needs != 0 && vhosts[name.Vhost] {
 			f.addQueue(name, &q.after, &s.mu.cases)
+		}
+	}
+	for _, c := range s.mu.cases.damaged {
+		if vhosts[c.Vhost] || c.Vhost == "" { // Damage without a vhost may have hit any queue.
+			f.add(apitypes.ReasonDamaged, c)
 		}
 	}
 	for name, c := range s.mu.cases.unroutable {
@@ -160,6 +193,24 @@ func OtherClusterAttention(brokers []apitypes.Broker) []apitypes.Attention {
 	for _, b := range brokers {
 		if b.OtherCluster {
 			a.Cases = append(a.Cases, apitypes.Case{Broker: b.Name})
+			a.Count++
+		}
+	}
+	if a.Count == 0 {
+		return nil
+	}
+	return []apitypes.Attention{a}
+}
+
+// ClockAttention returns a finding for the brokers whose wall clocks differ from the others', or nil if there is none.
+func ClockAttention(brokers []apitypes.Broker) []apitypes.Attention {
+	a := apitypes.Attention{
+		Reason: apitypes.ReasonWrongClock,
+		Advice: "Set its clock by NTP. No message ends early because of one wrong clock, but that broker may refuse valid certificates and tokens.",
+	}
+	for _, b := range brokers {
+		if b.ClockAhead != 0 {
+			a.Cases = append(a.Cases, apitypes.Case{Broker: b.Name, ClockAhead: b.ClockAhead})
 			a.Count++
 		}
 	}
@@ -209,6 +260,11 @@ func (s *Sampler) QueueAttention(name apitypes.QueueName) []apitypes.Attention {
 	f := newFindings()
 	if q := s.mu.queues[name]; q != nil {
 		f.addQueue(name, &q.after, &s.mu.cases)
+	}
+	for _, c := range s.mu.cases.damaged {
+		if c.Vhost == name.Vhost && c.Queue == name.Name {
+			f.add(apitypes.ReasonDamaged, c)
+		}
 	}
 	return f.withCases()
 }

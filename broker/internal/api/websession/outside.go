@@ -12,8 +12,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -38,8 +38,8 @@ func sealer(key string) cipher.AEAD {
 	return aead
 }
 
-// newOutside returns the value of a cookie, and its lifetime. A session ends with its token.
-func newOutside(key string, id *login.Identity, epoch uint64, ends time.Time) (string, time.Duration, error) {
+// newOutside returns the value of a cookie, and its end. A session ends with its token.
+func newOutside(key string, id *login.Identity, epoch uint64, ends time.Time) (string, time.Time, error) {
 	if !id.Expires.IsZero() && id.Expires.Before(ends) {
 		ends = id.Expires
 	}
@@ -49,9 +49,9 @@ func newOutside(key string, id *login.Identity, epoch uint64, ends time.Time) (s
 	_ = packer.Close()
 	value := outsideMark + base64.RawURLEncoding.EncodeToString(sealer(key).Seal(nil, nil, plain.Bytes(), nil))
 	if len(value) > maxCookie {
-		return "", 0, errTooLong
+		return "", ends, errTooLong
 	}
-	return value, time.Until(ends), nil
+	return value, ends, nil
 }
 
 // outsideUser returns the user of such a cookie.
@@ -61,7 +61,7 @@ func (s *Sessions) outsideUser(r *http.Request, checker *login.Checker, key, val
 		return nil, errNoSession
 	}
 	plain, err := sealer(key).Open(nil, nil, sealed, nil)
-	if err != nil || time.Now().Unix() >= int64(binary.BigEndian.Uint64(plain)) {
+	if err != nil || s.config.Clock.Date().Unix() >= int64(binary.BigEndian.Uint64(plain)) {
 		return nil, errNoSession
 	}
 	text, err := io.ReadAll(flate.NewReader(bytes.NewReader(plain[16:])))

@@ -12,8 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
@@ -29,6 +30,8 @@ type Config struct {
 	View func(f func(*topology.State))
 	// Change returns once the op is applied, or with the reason why it is not.
 	Change func(ctx context.Context, op []byte) error
+	// Clock gives the date, by which all brokers end a session. It may be nil.
+	Clock *clustertime.Clock
 	// Lifetime is how long a new session lasts. 0 means defaultLifetime.
 	Lifetime time.Duration
 }
@@ -86,16 +89,16 @@ func (s *Sessions) Start(ctx context.Context, w http.ResponseWriter, r *http.Req
 	}
 	key := s.key() // Another broker's key may have been stored first.
 	lifetime := cmp.Or(s.config.Lifetime, defaultLifetime)
-	ends := time.Now().Add(lifetime)
+	ends := s.config.Clock.Date().Add(lifetime)
 	if id.IsInternal() {
 		setCookie(w, r, key, newSigned(key, before.user, epoch, ends), lifetime)
 		return nil
 	}
-	value, lasts, err := newOutside(key, id, epoch, ends)
+	value, ends, err := newOutside(key, id, epoch, ends)
 	if err != nil {
 		return err
 	}
-	setCookie(w, r, key, value, lasts)
+	setCookie(w, r, key, value, ends.Sub(s.config.Clock.Date()))
 	return nil
 }
 

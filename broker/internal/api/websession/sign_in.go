@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 )
 
 // While a browser visits the identity provider, a cookie holds the two secrets of its login.SignIn:

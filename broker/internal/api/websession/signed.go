@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/api/remote"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
+	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 )
 
@@ -54,7 +54,7 @@ func (s *Sessions) signedUser(r *http.Request, checker *login.Checker, key, valu
 	}
 	name, ok := login.DecodeBase64(parts[0])
 	ends, err := strconv.ParseInt(parts[1], 10, 64)
-	if !ok || err != nil || time.Now().Unix() >= ends {
+	if !ok || err != nil || s.config.Clock.Date().Unix() >= ends {
 		return nil, errNoSession
 	}
 	a := s.Account(string(name))

@@ -124,6 +124,15 @@ func (s *Store) Publish(q *topology.Queue, n int) {
 	s.Submit(q.Group, ops)
 }
 
+// PublishHere adds a message to the part of a queue that a group has, even if the queue has moved. The op follows the
+// given modifiers, such as a delay.
+func (s *Store) PublishHere(group entry.GroupID, q entry.QueueID, modifiers []byte) {
+	s.t.Helper()
+	ops := append(queueargs.AppendPublish(modifiers, []entry.QueueID{q}, nil, nil, []byte{0, 0}, 1), 'x')
+	_, err := s.Gateways.Get(group).Await(s.t.Context(), &gateway.Submission{Ops: ops, Here: true})
+	testsupport.Must(s.t, err)
+}
+
 // Inspect returns what a group has of a queue, once all goroutines wait. The Info is empty if the group lacks the queue.
 func (s *Store) Inspect(group entry.GroupID, q entry.QueueID) (info queue.Info, hasCopies bool) {
 	s.t.Helper()

@@ -57,7 +57,7 @@ func (s *Store) letterTo(from, to *topology.Queue, c entry.Content) *letter {
 		return nil
 	}
 	if mayBeEarly(p.Headers) {
-		l.delay = queueargs.RemainingDelay(c.Properties, s.refusedAt(from.Vhost, p.Headers), time.Now())
+		l.delay = queueargs.RemainingDelay(c.Properties, s.refusedAt(from.Vhost, p.Headers), s.Clock.Date())
 	}
 	if p.Headers != nil {
 		queueargs.MarkDeaths(p.Headers) // A move counts as a new publish, so dead-lettering the message again is not a cycle.

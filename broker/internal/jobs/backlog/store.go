@@ -31,6 +31,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -53,6 +54,8 @@ const (
 // Config holds the store's dependencies.
 type Config struct {
 	base.Runtime
+	// Clock gives the date. It may be nil.
+	Clock *clustertime.Clock
 	// AckQuorum is the default ack quorum of queues.
 	AckQuorum string
 	Layout    *placement.Layout

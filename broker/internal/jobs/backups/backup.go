@@ -63,7 +63,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	case err != nil:
 		return err
 	}
-	head := backupfile.Head{Created: s.Clock().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
+	head := backupfile.Head{Created: s.Clock.Date().UTC().Truncate(time.Second), Version: s.Version, Broker: s.Name}
 	head.Vhost, head.Queue = apitypes.OrNull(selected.Vhost), apitypes.OrNull(selected.Queue)
 	head.WholeCluster = selected.Vhost == ""
 	head.MQTTLimits = s.Metadata.MQTTLimits()
@@ -72,7 +72,7 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 	var mqtt map[string]backupfile.MQTTState
 	s.Metadata.View(func(now *topology.State) {
 		state, leftOut = now.Extract(selected)
-		mqtt = mqttStateOf(now, selected)
+		mqtt = mqttStateOf(now, selected, s.Clock.Lag())
 		head.ClusterName = now.ClusterName()
 	})
 	for _, q := range leftOut {
@@ -84,6 +84,10 @@ func (s *Store) backup(ctx context.Context, selected topology.Selection, w io.Wr
 		size := b.Size()
 		head.Messages, head.Bytes = head.Messages+size.Messages, head.Bytes+size.Bytes
 		head.Delayed, head.Returned = head.Delayed+size.Delayed, head.Returned+size.Returned
+	}
+	head.SetAside = s.lossesIn(ctx, state)
+	if listener, is := w.(LossListener); is {
+		listener.NoteLosses(head.SetAside)
 	}
 	out, err := backupfile.NewWriter(w, head, state)
 	if err == nil {

@@ -15,7 +15,7 @@ import (
 func (e *enqueuer) appendState(ops []byte, c *backupfile.Copy, rule queue.LimitRule, group entry.GroupID, properties []byte) ([]byte, error) {
 	retry := queue.RetryState{Acquired: c.Acquired}
 	if c.Retry {
-		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock()), 0)
+		retry.Pause = max(time.UnixMilli(c.Due).Sub(e.Clock.Date()), 0)
 	}
 	if retry != (queue.RetryState{}) {
 		ops = queue.AppendRetryState(ops, retry)
@@ -37,7 +37,7 @@ func (e *enqueuer) clockOf(group entry.GroupID) (int64, error) {
 	}
 	ctx, cancel := e.CallContext(e.context)
 	defer cancel()
-	ahead, err := e.Gateways.Get(group).Requests.Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock(), nil })
+	ahead, err := e.Gateways.Get(group).Requests.Ahead(ctx, func(context.Context) (time.Time, error) { return e.Clock.Date(), nil })
 	if err != nil {
 		return 0, fmt.Errorf("group %d: %w", group, err)
 	}

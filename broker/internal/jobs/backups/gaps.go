@@ -1,11 +1,30 @@
 package backups
 
 import (
+	"context"
 	"fmt"
+	"slices"
 
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
+
+// LossListener may be implemented by a backup's writer. It then gets backupfile.Head.SetAside before the first write.
+type LossListener interface {
+	NoteLosses([]apitypes.SetAside)
+}
+
+// lossesIn returns the earlier losses that may have hit a backup's queues. A loss is named before its messages leave, so
+// a call after the capture misses none.
+func (s *Store) lossesIn(ctx context.Context, saved *topology.State) []apitypes.SetAside {
+	if s.SetAside == nil {
+		return nil
+	}
+	return slices.DeleteFunc(s.SetAside(ctx), func(loss apitypes.SetAside) bool {
+		return loss.Queue != "" && saved.Queue(loss.Vhost, loss.Queue) == nil
+	})
+}
 
 // output writes a backup's pieces.
 type output struct {

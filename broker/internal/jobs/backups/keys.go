@@ -22,7 +22,7 @@ func (e *enqueuer) addKeys(encoded []byte, made time.Time) error {
 		return nil
 	}
 	keys.Queue = to.ID
-	keys.Age(e.Clock().Sub(made))
+	keys.Age(e.Clock.Date().Sub(made))
 	return e.publish([]*topology.Queue{to.Queue}, func(ops []byte, _ []entry.QueueID) []byte {
 		return queue.AppendRemember(ops, &keys, 0)
 	})

@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -11,16 +12,31 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// mqttStateOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies only pointers.
-func mqttStateOf(now *topology.State, selected topology.Selection) map[string]backupfile.MQTTState {
+// mqttStateOf returns the selected vhosts' persistent MQTT sessions and retained messages. It copies no payload.
+// The cluster's time is behind the date by the given lag.
+func mqttStateOf(now *topology.State, selected topology.Selection, lag time.Duration) map[string]backupfile.MQTTState {
 	byVhost := make(map[string]backupfile.MQTTState)
 	for vhost, d := range now.MQTT().All() {
 		if hasMQTTState(selected, vhost) {
 			persistent := slices.DeleteFunc(slices.Collect(d.Sessions()), func(s *mqttstate.Session) bool { return s.Expiry == 0 })
-			byVhost[vhost] = backupfile.MQTTState{Sessions: persistent, Retained: slices.Collect(d.Retained("#"))}
+			var retained []*mqttstate.Retained
+			for m := range d.Retained("#") {
+				retained = append(retained, withLaterExpiry(m, lag))
+			}
+			byVhost[vhost] = backupfile.MQTTState{Sessions: persistent, Retained: retained}
 		}
 	}
 	return byVhost
+}
+
+// withLaterExpiry converts a message's expiry between the cluster's time and the date.
+func withLaterExpiry(m *mqttstate.Retained, by time.Duration) *mqttstate.Retained {
+	if m.Expires == 0 || by == 0 {
+		return m
+	}
+	converted := *m
+	converted.Expires += by.Milliseconds()
+	return &converted
 }
 
 func hasMQTTState(selected topology.Selection, vhost string) bool {
@@ -97,20 +113,21 @@ func checkMQTTLimits(more mqttBytes, limits mqttstate.Limits, now *topology.Stat
 // addMQTTState creates the sessions and the retained messages. Each session's expiry begins now.
 func (j *restoration) addMQTTState(ctx context.Context) error {
 	c := changes{restoration: j, context: ctx, allowed: topology.InUse} // A client that has connected meanwhile keeps its session.
+	lag := j.Clock.Lag()
 	for vhost, d := range base.InKeyOrder(j.plan.mqtt) {
 		for _, s := range d.Sessions {
 			change := mqttstate.Change{Parts: mqttstate.HolderPart | mqttstate.SubscriptionsPart, Session: *s}
-			change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock().UnixMilli()}
+			change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: s.Expiry, Left: j.Clock.Now().UnixMilli()}
 			c.add(topology.AppendChangeSession(c.ops, vhost, &change), nil)
 		}
 		for i, m := range d.Retained {
-			c.add(topology.AppendRetain(c.ops, vhost, m), nil)
+			c.add(topology.AppendRetain(c.ops, vhost, withLaterExpiry(m, -lag)), nil)
 			d.Retained[i] = nil // The topology has its own copy, and two of each could raise the memory alarm.
 		}
 		j.done.Sessions, j.done.Retained = j.done.Sessions+len(d.Sessions), j.done.Retained+len(d.Retained)
 	}
 	if j.done.Sessions > 0 {
-		c.add(topology.AppendRebindSessions(c.ops, j.Clock().UnixMilli()), nil)
+		c.add(topology.AppendRebindSessions(c.ops, j.Clock.Now().UnixMilli()), nil)
 	}
 	return c.flush()
 }

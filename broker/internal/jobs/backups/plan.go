@@ -34,6 +34,7 @@ type plan struct {
 	mqtt        map[string]backupfile.MQTTState // by vhost
 	limits      mqttstate.Limits                // see limitsFor
 	guest       guestFate
+	jumps       bool // the format level lets the streams' offsets jump
 	// plan.existing maps the queues of the backup to their counterparts in the cluster.
 	existing map[*topology.Queue]*topology.Queue
 	kept     int

@@ -55,6 +55,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 	var p *plan
 	s.Metadata.View(func(now *topology.State) {
 		p = compare(wanted, now, o.By)
+		p.jumps = now.FormatLevel() >= topology.RevisedLevel
 		p.planClusterName(r.Head.ClusterName, wanted, now)
 		if coversUsers(r, o.Selected) {
 			p.planGuest(wanted, now)

@@ -31,6 +31,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -49,8 +51,10 @@ type Config struct {
 	AwaitRoom func(ctx context.Context, patience time.Duration) (alarm string)
 	// DiskAlarm describes a disk alarm, such as "b1 is low on disk", or returns "" if there is none.
 	DiskAlarm func() string
-	// Clock is the wall clock, by which a backup is dated and restored messages are due.
-	Clock func() time.Time
+	// SetAside asks the running brokers for the losses that they name. It may be nil.
+	SetAside func(context.Context) []apitypes.SetAside
+	// Clock gives the date, because a backup has only dates. It may be nil.
+	Clock *clustertime.Clock
 	// CallContext bounds how long a change may wait for other brokers.
 	CallContext func(context.Context) (context.Context, context.CancelFunc)
 }

@@ -3,7 +3,6 @@ package mqttsteward
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
@@ -62,7 +61,7 @@ func end(ctx context.Context, config *Config, vhost string, session *mqttstate.S
 	t := task{Config: config, vhost: vhost}
 	migrates := false
 	config.Store.View(func(state *topology.State) {
-		t.plan = planFor(state, vhost, session, time.Now().UnixMilli())
+		t.plan = planFor(state, vhost, session, config.Clock.Now().UnixMilli())
 		migrates = state.Migration().HasCopiedDefinitions()
 	})
 	if migrates {

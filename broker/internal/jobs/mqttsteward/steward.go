@@ -24,6 +24,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -54,6 +55,7 @@ type Config struct {
 	Broker   string // this broker's name
 	Store    Store
 	Sessions *mqttsessions.Registry
+	Clock    *clustertime.Clock // may be nil
 	// PublishWill is the method of mqttserver.Server, which owns the format of a will.
 	PublishWill func(ctx context.Context, vhost string, held *mqttstate.Session) error
 	// QueuesOfWill is such a method too. It returns the queues that would get a session's will.
@@ -83,7 +85,7 @@ func Run(ctx context.Context, config Config) {
 	defer s.tasks.Wait()
 	for {
 		began := time.Now()
-		tick := s.work(ctx, began)
+		tick := s.work(ctx, s.Clock.Now())
 		rest := minRest + min(10*time.Since(began), time.Second) // A look takes O(sessions), and must not fill a CPU.
 		if base.Sleep(ctx, rest) != nil {
 			return
@@ -113,7 +115,7 @@ func (s *steward) work(ctx context.Context, now time.Time) <-chan time.Time {
 		s.lookAtSessions(ctx, now)
 		s.sweepRetained(ctx, now)
 	}
-	return time.After(min(time.Until(time.UnixMilli(s.due)), tickTime))
+	return time.After(min(time.UnixMilli(s.due).Sub(s.Clock.Now()), tickTime))
 }
 
 func (s *steward) servingIfLeader() []string {
@@ -181,9 +183,9 @@ func (s *steward) dueOf(session *mqttstate.Session, now time.Time, absent map[st
 	case slices.Contains(s.serving, session.Broker):
 		return never
 	}
-	since := cmp.Or(s.absent[session.Broker], now)
+	since := cmp.Or(s.absent[session.Broker], time.Now())
 	absent[session.Broker] = since
-	return since.Add(mqttsessions.LostTime).UnixMilli()
+	return now.Add(mqttsessions.LostTime - time.Since(since)).UnixMilli()
 }
 
 // startTask tidies a session in the background, unless a task does so already. It waits while maxTasks run.

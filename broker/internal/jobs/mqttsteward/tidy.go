@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -101,7 +100,7 @@ type task struct {
 // tidy does all that is due for a session. After an error, the session may still have the given holder.
 func tidy(ctx context.Context, config *Config, vhost string, old *mqttstate.Session, holder uint64) error {
 	t := task{Config: config, vhost: vhost, holder: holder}
-	now := time.Now().UnixMilli()
+	now := config.Clock.Now().UnixMilli()
 	t.Store.View(func(state *topology.State) { t.plan = planFor(state, vhost, old, now) })
 	return failureOf(t.run(ctx))
 }

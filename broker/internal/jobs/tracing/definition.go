@@ -173,7 +173,7 @@ func (s *Service) define(ctx context.Context, t apitypes.Trace) (definition, err
 	if err := s.checkRoom(t.Vhost); err != nil {
 		return definition{}, err
 	}
-	t.Running, t.Started = true, time.Now().UTC()
+	t.Running, t.Started = true, s.Clock.Date().UTC()
 	t.Ends = t.Started.Add(seconds(t.ForSeconds))
 	d := definition{Trace: t, Stream: fmt.Sprintf("%s%016x", traces.StreamPrefix, base.RandomID())}
 	p := parameters.Parameter{Vhost: t.Vhost, Component: traces.Component, Name: t.Name, Value: d.value()}
@@ -209,7 +209,7 @@ func (s *Service) Extend(ctx context.Context, vhost, name string, forSeconds int
 			return "", apitypes.Refused("the trace '%s' has ended: start another one", name)
 		}
 		d.ForSeconds = cmp.Or(forSeconds, d.ForSeconds)
-		d.Ends = time.Now().UTC().Add(seconds(d.ForSeconds))
+		d.Ends = s.Clock.Date().UTC().Add(seconds(d.ForSeconds))
 		return d.value(), check(name, d.TraceRequest)
 	})
 }
@@ -222,7 +222,7 @@ func (s *Service) Stop(ctx context.Context, vhost, name string) error {
 // ended returns the parameter's value after the trace has stopped.
 func (s *Service) ended(d definition) string {
 	if d.Running {
-		d.Running, d.Ends = false, time.Now().UTC()
+		d.Running, d.Ends = false, s.Clock.Date().UTC()
 		d.Absent = s.absent()
 	}
 	return d.value()

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 )
@@ -29,7 +30,8 @@ type Config struct {
 	Broker   string // this broker's name
 	Metadata *metadata.Store
 	Bodies   *bodies.Source
-	Tap      *traces.Tap // passes the steps that this broker observes to the recorders
+	Clock    *clustertime.Clock // may be nil
+	Tap      *traces.Tap        // passes the steps that this broker observes to the recorders
 	// Publishing configures the publisher of each trace.
 	Publishing emit.Config
 	// DiskRoom returns the bytes until this broker's disk alarm. FreeLog makes the log drop what it no longer needs.
@@ -167,7 +169,7 @@ func (s *Service) tidy(all []definition, streams []*topology.Queue) error {
 	ctx, cancel := context.WithTimeout(s.Context, tidyTime)
 	defer cancel()
 	var errs []error
-	now := time.Now()
+	now := s.Clock.Date()
 	for _, d := range all {
 		switch {
 		case d.Running && now.After(d.Ends):

@@ -58,7 +58,7 @@ func (s *Service) guardDisk(w *diskWatch, all []definition) (err error) {
 		case hasReplica && (isShort || isFillingFast):
 			err = errors.Join(err, s.giveUpSpace(ctx, d, stream, isShort))
 		case d.Shortage.lasts() && time.Since(w.shortAt) >= pauseTime && s.mayEnd(d.Shortage):
-			d.Shortage.Ended = time.Now().UTC()
+			d.Shortage.Ended = s.Clock.Date().UTC()
 			err = errors.Join(err, s.Metadata.Record(ctx, topology.AppendSwapRecord(nil, d.stored, d.value())))
 		}
 	}

@@ -35,7 +35,7 @@ func (d *Declarer) ChangeBindingIf(ctx context.Context, condition []byte, b topo
 	case !add:
 		appendOp = topology.AppendUnbind
 	case replays:
-		propose = c.Broker.addUnlessAlarm
+		propose = after(d.Channel.EnteredHistory(), c.Broker.addUnlessAlarm)
 	case isNew:
 		propose = c.Broker.Metadata.Add // Unlike Change, Add checks that there is room for a new object.
 	case len(condition) == 0: // Only the log can check a condition.
@@ -157,6 +157,23 @@ func (d *Declarer) checkEventReader(add bool, b *topology.Binding) *amqp.Error {
 	}
 	return amqp.AccessRefused("exchange '%s' tells of all vhosts, so a binding needs the tag administrator, "+
 		"unless --event-vhost names the exchange's vhost", b.Source)
+}
+
+// after delays a bind until the client's earlier publishes to a history are answered. Otherwise such a publish would see
+// the new binding, and the queue would get the message twice: see topology.Entrant. The channel may be nil.
+func after(entered <-chan struct{}, propose proposer) proposer {
+	if entered == nil {
+		return propose
+	}
+	return func(ctx context.Context, ops []byte) ([]topology.OpResult, error) {
+		select {
+		case <-entered:
+			return propose(ctx, ops)
+		case <-ctx.Done():
+			raftgroup.GiveOps(ops)
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // addUnlessAlarm is like Metadata.Add, for a binding that needs a replay. An alarm would block the replay, so the

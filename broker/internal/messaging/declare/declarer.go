@@ -41,6 +41,9 @@ type Channel interface {
 	ReleaseCancels()
 	// AwaitWritten waits until the groups were told which no-ack messages the client has got.
 	AwaitWritten()
+	// EnteredHistory returns a channel that is closed when the connection's latest publish to a history is answered. It
+	// returns nil if there was none.
+	EnteredHistory() <-chan struct{}
 	// WillDeclareExclusive precedes the declaration of a queue that must end with the connection.
 	WillDeclareExclusive()
 	// BoundSubscription limits the size of a new queue that a protocol has made for a subscriber. Beyond the limit,

@@ -4,22 +4,13 @@ import "github.com/mirrormq/mirrormq/internal/model/topology"
 
 // finderOfDelayed returns the Finder for a publish with a delay, or nil if its usual route will do. It declares the
 // exchange's delay queue if that is missing: see topology.RouteDelayed.
-func (rt *Router) finderOfDelayed(in *Publish, hasMoreKeys bool) (Finder, error) {
+func (rt *Router) finderOfDelayed(in *Publish) (Finder, error) {
 	r := in.Route
 	if !r.delays {
 		return nil, nil
 	}
 	var missing *topology.Queue
-	mayNeedDelayQueue := r.Varies || hasMoreKeys || r.Fanout == 0 || r.hasLateQueue
-	rt.Broker.Metadata.View(func(s *topology.State) {
-		mayNeedDelayQueue = mayNeedDelayQueue || topology.AwaitsSubscribers(s, rt.Vhost, string(r.Exchange))
-		if mayNeedDelayQueue {
-			missing = topology.MissingDelayQueue(s, rt.Vhost, string(r.Exchange))
-		}
-	})
-	if !mayNeedDelayQueue {
-		return nil, nil
-	}
+	rt.Broker.Metadata.View(func(s *topology.State) { missing = topology.MissingDelayQueue(s, rt.Vhost, string(r.Exchange)) })
 	var err error
 	if missing != nil {
 		rt.Access.Reader.WaitFor(func() { err = rt.Broker.DeclareQueue(*missing) })

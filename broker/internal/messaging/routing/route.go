@@ -28,10 +28,11 @@ type Route struct {
 	ExchangeType CountedType
 	Counts       *ExchangeCounts // nil if the exchange isn't counted
 
-	basis        topology.Basis // the parts of the topology that the route depends on
-	delays       bool           // the exchange was declared as delaying
-	hasLateQueue bool           // see topology.Queue.IsLate
-	isOfMessage  bool           // the route was computed for one message, and is not cached
+	history *rerouting // nil unless one of the queues is a history
+
+	basis       topology.Basis // the parts of the topology that the route depends on
+	delays      bool           // the exchange was declared as delaying
+	isOfMessage bool           // the route was computed for one message, and is not cached
 	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
 	// group still accepts publishes for it. A publish by an outdated route would then reach the old queue without an
 	// error. The connection's own exclusive queues don't count, because their client never means a later queue of the
@@ -48,6 +49,8 @@ type Target struct {
 	Queues []entry.QueueID
 	Quorum replicate.Quorum // the strongest ack quorum among the queues
 	Early  bool             // all the queues let a publish take effect before its fsync
+	// HasHistory is set if one of the queues is an exchange's history: see Route.Entrant.
+	HasHistory bool
 	// Arrival keeps a group from dropping an idempotent producer's retry that one of its queues still needs. Suppose
 	// that group A has stored a publish, group B has not, and B's queue is then relocated to A. A knows the producer's
 	// name and sequence number, and would drop the retry as a duplicate. So in a publish to several queues, the

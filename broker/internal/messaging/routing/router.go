@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // maxRoutes bounds a connection's route cache. It limits the number of routes plus the number of
@@ -183,6 +184,7 @@ func (rt *Router) ofMessage(r *Route, more []string, properties amqp.RawProperti
 		}
 		if !made.Relocating || !rt.Submitter.AwaitRelocation(made.Relocations) {
 			made.Counts, made.basis, made.isOfMessage = r.Counts, basis, true
+			rt.noteHistory(made, m, find)
 			return made, nil
 		}
 	}
@@ -268,7 +270,6 @@ func (rt *Router) findQueues(r *Route, name string, m topology.Message, find Fin
 // addQueue adds a queue to a route, in the target of the queue's group.
 func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	r.Relocating = r.Relocating || q.Next != 0
-	r.hasLateQueue = r.hasLateQueue || q.IsLate()
 	r.mayOutliveName = r.mayOutliveName || (q.MayOutliveName() && q.Owner != rt.Owner)
 	b, err := rt.Submitter.BufferFor(q)
 	if err != nil {
@@ -280,16 +281,23 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	if q.Group < entry.Volatile { // Only a queue on disk can be relocated.
 		r.Movable++
 	}
+	isHistory := q.IsHistory()
+	if isHistory { // A bind reads only committed messages.
+		quorum = rt.Broker.Quorums.Load().Stronger(quorum, replicate.QuorumMajority)
+	}
 	for i := range r.Targets {
 		if t := &r.Targets[i]; t.Buffer == b {
 			t.Arrival = max(t.Arrival, arrival)
 			t.Early = t.Early && PromisesNothing(q)
+			t.HasHistory = t.HasHistory || isHistory
 			t.Queues = append(t.Queues, q.ID)
 			t.Quorum = rt.Broker.Quorums.Load().Stronger(t.Quorum, quorum)
 			return nil
 		}
 	}
-	r.Targets = append(r.Targets, Target{Buffer: b, Queues: []entry.QueueID{q.ID}, Quorum: quorum, Arrival: arrival, Early: PromisesNothing(q)})
+	r.Targets = append(r.Targets, Target{
+		Buffer: b, Queues: []entry.QueueID{q.ID}, Quorum: quorum, Arrival: arrival, Early: PromisesNothing(q), HasHistory: isHistory,
+	})
 	return nil
 }
 

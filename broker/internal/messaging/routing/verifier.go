@@ -195,7 +195,7 @@ func (v *Verifier) routeAgain(in *Publish, more []string, properties amqp.RawPro
 func (v *Verifier) routeByHeaders(in *Publish, more []string, properties amqp.RawProperties) (err error) {
 	find := in.Finder
 	if find == nil && in.IsDelayed {
-		if find, err = v.Router.finderOfDelayed(in, len(more) > 0); err != nil {
+		if find, err = v.Router.finderOfDelayed(in); err != nil {
 			return err
 		}
 	}

@@ -1,16 +1,17 @@
-// Package alarms watches a broker's memory and free disk space. While either is beyond its limit, the
-// cluster blocks publishers; consuming and acking continue.
+// Package alarms watches a broker's memory, and the free bytes and inodes of each file system that it writes
+// to. While any is beyond its limit, the cluster blocks publishers; consuming and acking continue.
 package alarms
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
-	"math"
 	"runtime"
 	"runtime/metrics"
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pulse"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -31,6 +32,8 @@ const (
 	idleInterval = time.Second
 	idleChange   = 1 << 20
 	idleHeadroom = 2 << 30
+	// idleInodeRatio is how many times their limit the free inodes must be.
+	idleInodeRatio = 5
 )
 
 const freeSpaceInterval = 5 * time.Second
@@ -41,7 +44,7 @@ const holdersTimeout = time.Second
 
 // Config holds a Monitor's limits and dependencies.
 type Config struct {
-	// Data is a directory on the watched disk, in the file system Files.
+	// Data is the data directory, in the file system Files.
 	Files files.System
 	Data  string
 	// MemoryLimit is the maximum memory use. DiskFreeLimit is the minimum free disk space. Both are
@@ -51,6 +54,8 @@ type Config struct {
 	MemoryShare float64
 	Memory      func() int64
 	Log         *log.Log
+	// OnDisplaced is called if the data directory, or a folder with messages, was deleted or replaced.
+	OnDisplaced func(error)
 	// FreeSpace tries to free disk space. It is called every freeSpaceInterval while the disk is low.
 	FreeSpace func()
 	// MemoryUses returns the memory of the queues on this broker. It leaves out the groups that don't
@@ -66,22 +71,27 @@ type Config struct {
 // Monitor measures memory and free disk space.
 type Monitor struct {
 	Config
-	memory, disk         atomic.Bool        // whether each alarm is on
-	delaysReserve        atomic.Bool        // see DelayReserve
-	usedMemory, freeDisk atomic.Int64       // in bytes, at the last check
-	memoryLimit          watermark          // Config has the initial value
-	diskFreeLimit        atomic.Int64       // likewise
-	checks               chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
+	memory, disk  atomic.Bool               // whether each alarm is on
+	delaysReserve atomic.Bool               // see DelayReserve
+	usedMemory    atomic.Int64              // in bytes, at the last check
+	lastDisk      atomic.Pointer[diskState] // at the last check
+	volumes       volumes
+	memoryLimit   watermark          // Config has the initial value
+	diskFreeLimit atomic.Int64       // likewise
+	checks        chan chan struct{} // for each channel sent here, Watch runs a check and then closes that channel
 	// Only the goroutine that runs Watch uses the fields below.
 	freedAt     time.Time // when Config.FreeSpace was last called
 	memoryCheck memoryCheck
 }
 
-// New returns a monitor. It measures nothing until Watch is called.
+// New returns a monitor. It raises no alarm until Watch is called.
 func New(c Config) *Monitor {
 	m := &Monitor{Config: c, checks: make(chan chan struct{})}
 	m.memoryLimit.set(c.MemoryLimit, c.MemoryShare)
 	m.diskFreeLimit.Store(c.DiskFreeLimit)
+	m.lastDisk.Store(new(diskState))
+	m.volumes.data = datadir.Directory{Files: c.Files, Path: c.Data}
+	m.volumes.folders.Store(&[]string{c.Data})
 	return m
 }
 
@@ -127,8 +137,10 @@ func (m *Monitor) CheckIfDue(ctx context.Context) {
 const lastDiskBytes = 256 << 20
 
 // IsDiskNearlyFull reports whether the last check has found less than lastDiskBytes free, and less than half the limit.
+// So it does for less than half the limit of inodes.
 func (m *Monitor) IsDiskNearlyFull() bool {
-	return m.disk.Load() && m.freeDisk.Load() < min(m.diskFreeLimit.Load()/2, lastDiskBytes)
+	last := m.lastDisk.Load()
+	return m.disk.Load() && (last.free < min(m.diskFreeLimit.Load()/2, lastDiskBytes) || last.freeInodes < last.inodeLimit/2)
 }
 
 // IsNearWatermark reports whether the last check has found over three quarters of the memory's limit in use.
@@ -137,21 +149,25 @@ func (m *Monitor) IsNearWatermark() bool {
 	return limit > 0 && m.usedMemory.Load() > limit/4*3
 }
 
-// DiskRoom measures the bytes that are left until the disk alarm.
+// FindVolumes looks for the file systems below the data directory, as Watch does from time to time. Call it before Watch.
+func (m *Monitor) FindVolumes() { m.volumes.search() }
+
+// DiskRoom measures the bytes that are left until the disk alarm, in the fullest file system. It is negative if bytes
+// or inodes are short.
 func (m *Monitor) DiskRoom() int64 {
-	free, err := m.Files.FreeSpace(m.Data)
-	if err != nil {
-		return math.MaxInt32 // Report plenty of space, because a failed measurement raises no alarm.
-	}
-	return free - m.diskFreeLimit.Load()
+	now := m.volumes.measure()
+	return now.room(m.diskFreeLimit.Load())
 }
 
 // Resources describes a broker's memory and disk usage.
 type Resources struct {
 	MemoryUsed, MemoryLimit int64
-	DiskFree, DiskFreeLimit int64
+	DiskFree, DiskFreeLimit int64 // DiskFree belongs to the file system with the fewest free bytes
 	MemoryAlarm, DiskAlarm  bool
 	Alarm                   apitypes.Alarm
+	// DiskShortage says during a disk alarm which folder is short of what.
+	DiskShortage string
+	LacksInodes  bool
 }
 
 // collectEvery is the number of checks per garbage collection during a memory alarm. The
@@ -195,14 +211,17 @@ func (c *memoryCheck) check(limit int64, measure, collect func() int64) (used in
 func (m *Monitor) Watch(ctx context.Context, changed func(apitypes.Alarm)) {
 	tick := pulse.New(alarmInterval)
 	defer tick.Stop()
+	defer m.volumes.close()
 	update := func() {
-		if m.check() {
+		if err := m.checkInPlace(); err != nil {
+			m.OnDisplaced(err)
+		} else if m.check() {
 			changed(m.Alarm())
 			m.logChange(ctx)
 		}
 	}
 	for {
-		memory, disk := m.usedMemory.Load(), m.freeDisk.Load()
+		memory, disk := m.usedMemory.Load(), m.lastDisk.Load().free
 		update()
 		select {
 		case <-ctx.Done():
@@ -212,7 +231,7 @@ func (m *Monitor) Watch(ctx context.Context, changed func(apitypes.Alarm)) {
 			update()
 			close(done)
 		}
-		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.freeDisk.Load()) && m.hasRoom() {
+		if isClose(memory, m.usedMemory.Load()) && isClose(disk, m.lastDisk.Load().free) && m.hasRoom() {
 			tick.Next(idleInterval)
 		} else {
 			tick.Next(alarmInterval)
@@ -221,8 +240,9 @@ func (m *Monitor) Watch(ctx context.Context, changed func(apitypes.Alarm)) {
 }
 
 func (m *Monitor) hasRoom() bool {
-	limit := m.memoryLimit.Load()
-	return (limit <= 0 || limit-m.usedMemory.Load() > idleHeadroom) && m.freeDisk.Load()-m.diskFreeLimit.Load() > idleHeadroom
+	limit, disk := m.memoryLimit.Load(), m.lastDisk.Load()
+	hasDisk := disk.free-m.diskFreeLimit.Load() > idleHeadroom && disk.freeInodes >= idleInodeRatio*disk.inodeLimit
+	return (limit <= 0 || limit-m.usedMemory.Load() > idleHeadroom) && hasDisk
 }
 
 func isClose(a, b int64) bool { return max(a, b)-min(a, b) < idleChange }
@@ -238,21 +258,40 @@ func (m *Monitor) check() (changed bool) {
 	}
 	used, memory := m.memoryCheck.check(limit, memoryInUse, m.collect)
 	m.usedMemory.Store(used)
-	disk := m.disk.Load()
-	if free, err := m.Files.FreeSpace(m.Data); err == nil {
-		m.freeDisk.Store(free)
-		disk = free < m.diskFreeLimit.Load()
-		if !m.delaysReserve.Load() {
-			m.Log.KeepReserve(free)
-			m.Log.SetShortOfSpace(disk)
-		}
-	}
+	disk := m.checkDisk()
 	if disk && time.Since(m.freedAt) >= freeSpaceInterval {
 		m.freedAt = time.Now()
 		m.FreeSpace()
 	}
 	hadMemory, hadDisk := m.memory.Swap(memory), m.disk.Swap(disk)
 	return hadMemory != memory || hadDisk != disk
+}
+
+// checkDisk measures all volumes, tells the log the result, and reports whether the disk alarm is due.
+func (m *Monitor) checkDisk() (alarm bool) {
+	m.volumes.search()
+	now, limit := m.volumes.measure(), m.diskFreeLimit.Load()
+	if now.bytesAt == "" {
+		return m.disk.Load()
+	}
+	m.lastDisk.Store(&now)
+	alarm = now.room(limit) < 0
+	if m.delaysReserve.Load() {
+		return alarm
+	}
+	if free, err := m.Log.FreeSpace(); err == nil {
+		m.Log.KeepReserve(free)
+	}
+	m.Log.SetFreeLimit(limit)
+	m.Log.SetShortOfSpace(alarm)
+	return alarm
+}
+
+// checkInPlace returns an error if the broker's files have lost their place. The log has then stopped too, if its own
+// files are among them.
+func (m *Monitor) checkInPlace() error {
+	ofLog := m.Log.CheckInPlace()
+	return cmp.Or(m.volumes.checkInPlace(), ofLog)
 }
 
 func (m *Monitor) logChange(ctx context.Context) {
@@ -262,10 +301,11 @@ func (m *Monitor) logChange(ctx context.Context) {
 		return
 	}
 	used := m.usedMemory.Load()
-	details := []any{"reason", string(alarm), "memory", used, "disk free", m.freeDisk.Load()}
+	details := []any{"reason", string(alarm), "memory", used, "disk free", m.lastDisk.Load().free}
 	ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
 	defer cancel()
 	if m.disk.Load() {
+		details = append(details, "shortage", m.Resources().DiskShortage)
 		details = append(details, "disk held by", describeDisk(m.DiskUses(ctx), m.Log.Stats().DiskBytes))
 	}
 	if m.memory.Load() {
@@ -276,10 +316,16 @@ func (m *Monitor) logChange(ctx context.Context) {
 
 // Resources returns the current use, limits and alarms of memory and disk.
 func (m *Monitor) Resources() Resources {
-	return Resources{
+	disk := m.lastDisk.Load()
+	r := Resources{
 		MemoryUsed: m.usedMemory.Load(), MemoryLimit: m.memoryLimit.Load(), MemoryAlarm: m.memory.Load(),
-		DiskFree: m.freeDisk.Load(), DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Alarm(),
+		DiskFree: disk.free, DiskFreeLimit: m.diskFreeLimit.Load(), DiskAlarm: m.disk.Load(), Alarm: m.Alarm(),
+		LacksInodes: disk.lacksInodes(),
 	}
+	if r.DiskAlarm {
+		r.DiskShortage = disk.shortage(r.DiskFreeLimit)
+	}
+	return r
 }
 
 // Alarm returns the state of this broker's alarms.

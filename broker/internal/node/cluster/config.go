@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -48,12 +49,16 @@ type Config struct {
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Pause    *pause.Detector
 	Broker   Broker
+	// Clock is exchanged with the other brokers. Nil means a clock that begins at this machine's date.
+	Clock *clustertime.Clock
 	// IsDiskNearlyFull reports whether this broker has used up much of the space that was left when its disk alarm
 	// began. The other brokers get the result together with the alarm. It may be nil.
 	IsDiskNearlyFull func() bool
 	// AnswerSite answers the questions of package standby, which brokers send with Sites.AskSite. It runs on its
 	// own goroutine.
 	AnswerSite func(from string, question []byte) []byte
+	// ReportReplicas answers Questions.AskForReplicas. It runs on its own goroutine.
+	ReportReplicas func() []byte
 	// Standby lets package standby take part in checkpoint transfers. It is nil unless this broker starts as a
 	// standby.
 	Standby Standby

@@ -50,7 +50,7 @@ func TestDataLossIsLoggedOnlyForKnownPeers(t *testing.T) {
 	n["b2"].meet("b3")
 	n["b2"].PeerDown("b3")
 	n["b2"].PeerUp("b3", n["b3"].Layout.ReplacementID())
-	if !strings.Contains(errors.String(), "mirrormq replace b3") {
+	if !strings.Contains(errors.String(), "mirrormq replace b3") || !strings.Contains(errors.String(), "mirrormq recover") {
 		t.Errorf("the log has %q, want the advice to replace b3", &errors)
 	}
 }

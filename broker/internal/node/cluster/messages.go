@@ -80,6 +80,8 @@ func (c *Cluster) receiveFromPeer(from string, message peermsg.Message) {
 		c.Broker.OnVouched(peermsg.Vouch(m))
 	case peermsg.SiteQuestion:
 		c.Sites.answerSite(from, m)
+	case peermsg.ReplicaQuestion:
+		c.Questions.reportReplicas(from, m)
 	case peermsg.Question:
 		c.Questions.answer(from, m)
 	case peermsg.Answer:

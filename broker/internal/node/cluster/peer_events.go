@@ -38,13 +38,16 @@ func (c *Cluster) PeerUp(name string, incarnation uint64) {
 	case trusted:
 		c.welcome(name)
 		c.Founding.wake() // If this broker waits to found a cluster, it has just accepted another founder.
+	case c.Peers.IsAbandoned(name):
+		c.Logger.Warn("a broker has come back with data that a recovery has given up, and is told to stop", "broker", name)
 	case expected == 0: // The peer is a replacement, and has no incarnation on record.
 		c.Logger.Info("a replacement broker has connected: it will be trusted once this broker has received the member list", "broker", name)
 	case c.Layout.IsStandby(name):
 		c.Logger.Error("a standby has come back without its data: start it empty, with --standby --join", "broker", name)
 	default:
 		c.Logger.Error("a broker has come back without its data: it can't take part, since it has lost its votes and acks",
-			"broker", name, "old incarnation", expected, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name)
+			"broker", name, "old incarnation", expected, "new incarnation", incarnation, "to let it in", "mirrormq replace "+name,
+			"if a group has lost its majority", "mirrormq recover")
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 
 var errNoAnswer = errors.New("no answer from the other broker: the answer is too large, or the broker is busy")
 
-// Questions owns the requests between the HTTP APIs of two brokers.
+// Questions owns the requests between the HTTP APIs of two brokers, and those about replicas.
 type Questions struct {
 	base.Runtime
 	lanes  *lanes.Lanes
@@ -30,6 +30,7 @@ type Questions struct {
 		Ready() bool
 		Answer([]byte) []byte
 	}
+	report func() []byte // Config.ReportReplicas
 
 	answering atomic.Int32 // the number of requests being served
 }
@@ -67,4 +68,13 @@ func (q *Questions) answer(from string, m peermsg.Question) {
 	if !started { // The broker is stopping.
 		reply(nil)
 	}
+}
+
+// AskForReplicas returns the result of another broker's Config.ReportReplicas.
+func (q *Questions) AskForReplicas(ctx context.Context, to string) ([]byte, error) {
+	return q.asker.AskWith(ctx, to, func(call uint64) bool { return q.lanes.Tell(to, peermsg.ReplicaQuestion{Call: call}) })
+}
+
+func (q *Questions) reportReplicas(to string, m peermsg.ReplicaQuestion) {
+	q.Spawn(func() { q.lanes.Tell(to, peermsg.Answer{Call: m.Call, Payload: q.report()}) })
 }

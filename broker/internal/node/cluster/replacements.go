@@ -48,15 +48,20 @@ func (r *Replacements) notifyWiped() {
 // receiveWiped handles peermsg.Wiped, which says that the sender remembers this broker with a different data directory.
 // This broker then restarts as a replacement, unless its log has entries: only an operator may discard those.
 func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
+	members, err := datadir.DecodeMembers(m.Members)
+	// An empty directory has a founder's first raft id too, until it becomes a replacement.
+	if err == nil && r.layout.IsAbandonedBy(members) && hasEntries(r.log, entry.Topology) {
+		r.broker.Fail(placement.ErrAbandoned)
+		return
+	}
 	if r.isOutdated(m) {
 		return
 	}
-	members, err := datadir.DecodeMembers(m.Members)
 	if err == nil && r.refuseOtherCluster(from, members) {
 		return
 	}
 	switch {
-	case hasAnyEntries(r.log, r.layout):
+	case r.hasData():
 		r.Logger.Error("this broker is kept out because another broker knows it with different data: start it with its original data directory, or an empty one",
 			"reported by", from, "data", r.data.Path)
 	case err != nil:
@@ -64,6 +69,17 @@ func (r *Replacements) receiveWiped(from string, m peermsg.Wiped) {
 	default:
 		r.restartAsReplacement(from, m, members)
 	}
+}
+
+// hasData reports whether the log has entries that another broker has sent, or that a client may have caused. A group
+// that this broker founds alone writes at once, but gets no queue before the topology has entries.
+func (r *Replacements) hasData() bool {
+	for id := range entry.GroupID(r.layout.Groups() + 1) {
+		if hasEntries(r.log, id) && !r.layout.FoundsAlone(id) {
+			return true
+		}
+	}
+	return false
 }
 
 // isOutdated reports whether a peermsg.Wiped doesn't concern this broker as it is now.
@@ -94,9 +110,10 @@ func (r *Replacements) AwaitsReplace() bool {
 // WarnIfNotMember logs a warning if this broker is a replacement that is not admitted yet.
 // Called before the groups' loops run.
 func (r *Replacements) WarnIfNotMember() {
-	if r.AwaitsReplace() {
+	if r.AwaitsReplace() && !r.layout.Members().Named(r.layout.Self()).IsAbandoned() {
 		r.Logger.Warn("this broker has lost its data, and waits until it is let in as a new member",
-			"command", "mirrormq replace "+r.layout.Self()+" --api URL of another broker")
+			"command", "mirrormq replace "+r.layout.Self()+" --api URL of another broker",
+			"if a group has lost its majority", "mirrormq recover")
 	}
 }
 

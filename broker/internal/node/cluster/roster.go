@@ -113,6 +113,9 @@ func (r *Roster) SetMembers(m *memberlist.Members) {
 		}
 	}
 	r.layout.Update(m)
+	for _, name := range r.peers.ShutOutAbandoned() {
+		r.elections.PeerDown(name)
+	}
 	r.peers.NoteChange()
 	r.elections.RouseAll() // The groups may need membership changes.
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/snapshot"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -19,6 +20,9 @@ import (
 func New(config Config) (*Cluster, error) {
 	if config.Connect == nil {
 		config.Connect = func(ctx context.Context, c backbone.Config) (lanes.Backbone, error) { return backbone.Start(ctx, c) }
+	}
+	if config.Clock == nil {
+		config.Clock = clustertime.New(clustertime.Config{})
 	}
 	if config.Jitter == nil {
 		config.Jitter = rand.Float64
@@ -43,7 +47,7 @@ func (c *Cluster) wirePeers() (err error) {
 	}
 	c.Peers.IsStalled = c.Health.IsStalled
 	c.Routes = peers.NewRoutes(c.Layout, c.Peers, c.Lanes)
-	c.Statuses = peers.NewStatuses(c.Runtime, c.Layout, c.Peers, c.Lanes, c.Broker, c.IsDiskNearlyFull, c.Health.SitsOut)
+	c.Statuses = peers.NewStatuses(c.Runtime, c.Layout, c.Peers, c.Lanes, c.Broker, c.Clock, c.IsDiskNearlyFull, c.Health.SitsOut)
 	c.Statuses.SetAddresses(c.Layout.Self(), c.Addresses)
 	c.Overview = peers.NewOverview(c.Layout, c.Peers, c.Lanes, c.Routes, c.Statuses)
 	c.Applied = peers.NewAppliedIndexes(c.Layout, c.Peers, c.Lanes, c.Health.IsLate)
@@ -52,7 +56,7 @@ func (c *Cluster) wirePeers() (err error) {
 
 func (c *Cluster) wireRequests() {
 	c.asker = gateway.NewAsker(c.Lanes)
-	c.Questions = &Questions{Runtime: c.Runtime, lanes: c.Lanes, asker: c.asker, broker: c.Broker}
+	c.Questions = &Questions{Runtime: c.Runtime, lanes: c.Lanes, asker: c.asker, broker: c.Broker, report: c.ReportReplicas}
 	c.Sites = &Sites{Runtime: c.Runtime, layout: c.Layout, peers: c.Peers, lanes: c.Lanes, statuses: c.Statuses, asker: c.asker, answer: c.AnswerSite, standby: c.Standby}
 }
 

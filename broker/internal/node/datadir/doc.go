@@ -7,8 +7,9 @@
 //	the log positions of dropped replicas         promises.go
 //	the backbone of a broker that began alone     opened.go
 //	whether plain text is still allowed           stage.go
+//	the cluster's time, and the wall clock's      time.go
 //	a recovery that is under way                  survive.go
 //
 // Each write is atomic and durable (directory.go). A checksummed second copy repairs a damaged file (shadows.go).
-// Only the broker's user may read the directory (private.go).
+// Only the broker's user may read the directory (private.go). Any of its folders may be a volume (folders.go).
 package datadir

@@ -34,6 +34,11 @@ func (d Directory) MakePrivate() error {
 			errs = append(errs, closeTree(d.pathOf(e.Name())))
 		}
 	}
+	for _, folder := range d.Folders()[1:] { // closeTree follows no link below its directory.
+		if info, err := os.Lstat(folder); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			errs = append(errs, closeTree(folder))
+		}
+	}
 	if d.isShared(entries) {
 		return errors.Join(errs...)
 	}
@@ -50,7 +55,7 @@ func (d Directory) MakePrivate() error {
 
 // isOwnDirectory reports whether a broker creates a subdirectory with this name.
 func isOwnDirectory(name string) bool {
-	return slices.Contains([]string{"log", "streams", shadowDirectory, "standby"}, name) || strings.HasPrefix(name, "before-")
+	return slices.Contains([]string{"log", "streams", "streams-in-use", shadowDirectory, "standby"}, name) || strings.HasPrefix(name, "before-")
 }
 
 // isShared reports whether other programs seem to use the directory too.
@@ -59,7 +64,7 @@ func (d Directory) isShared(entries []fs.DirEntry) bool {
 		return true
 	}
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return e.IsDir() && !isOwnDirectory(e.Name()) && e.Name() != "lost+found"
+		return e.IsDir() && !isOwnDirectory(e.Name()) && e.Name() != files.LostAndFound
 	})
 }
 

@@ -80,11 +80,14 @@ const recoveryFile = "recovering"
 
 var errRecovering = errors.New("mirrormq recover was interrupted: run it again before you start this broker")
 
-// KeepSurvivor persists the member list, which makes the broker part of the new cluster. The broker
-// can't start until EndRecovery is called.
+// BeginRecovery keeps the broker from starting until EndRecovery is called.
+func BeginRecovery(data Directory) error {
+	return data.write(recoveryFile, []byte("The data are being changed by mirrormq recover.\n"))
+}
+
+// KeepSurvivor calls BeginRecovery, and persists the member list, which makes the broker part of the new cluster.
 func KeepSurvivor(data Directory, m *memberlist.Members) error {
-	const why = "The data are being changed by mirrormq recover.\n"
-	if err := data.write(recoveryFile, []byte(why)); err != nil {
+	if err := BeginRecovery(data); err != nil {
 		return err
 	}
 	return WriteMembers(data, m)
@@ -104,5 +107,5 @@ func KeepPromoted(data Directory, m *memberlist.Members) error { return WriteMem
 
 // MemberFiles returns the names of the small files and directories that tie a data directory to its cluster.
 func MemberFiles() []string {
-	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile, provedFile}
+	return []string{shadowDirectory, membersFile, stateFile, peersFile, promisesFile, replacementFile, provedFile, timeFile}
 }

@@ -75,6 +75,7 @@ func (s *Elections) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error
 		group: g, loop: l, node: k.Node(), checkpoints: k, replica: s.Transfers.Add(l, k), gateway: s.Gateways.Get(g),
 	}
 	e.setVoters(e.voterNames(e.node.Members()))
+	e.tellCopies() // A group's only voter leads before the first tick.
 	// If this broker has dropped its replica of the group earlier, the new replica first replays the entries that the
 	// dropped one had (ReplaysPromised). During that replay, raft shows an outdated list of voters, which may include
 	// this broker. So the replica doesn't count as a voter yet.

@@ -54,10 +54,7 @@ func (e *election) membershipVersion() membershipVersion {
 func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.Layout
 	e.votes.Store(slices.Contains(m.Voters, layout.ID()) && !e.node.ReplaysPromised())
-	// Ack quorums are based on this number of replicas. It is 0 while the topology has no member list.
-	if replicas := layout.CountedReplicas(e.group); replicas > 0 {
-		e.node.SetCopies(replicas)
-	}
+	e.tellCopies()
 	e.node.SetDistant(layout.DistantIDs(m)) // the standbys
 	voters := e.voterNames(m)
 	e.elector.SetListeners(except(layout.Names(), voters...)) // The elector only informs these of new leaders.
@@ -69,6 +66,13 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	}
 	for _, name := range e.Peers.LivingOthers() {
 		e.elector.PeerUp(now, name) // The elector takes each voter for down until it is told otherwise.
+	}
+}
+
+// tellCopies gives the raft node the number of replicas on which ack quorums are based.
+func (e *election) tellCopies() {
+	if replicas := e.Layout.CountedReplicas(e.group); replicas > 0 { // It is 0 while the topology has no member list.
+		e.node.SetCopies(replicas)
 	}
 }
 

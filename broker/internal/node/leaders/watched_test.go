@@ -19,7 +19,8 @@ func TestABrokerWatchesOnlyItsLeadersOnceAllKnowQuietPairs(t *testing.T) {
 	}
 	e := &election{}
 	b.byGroup.Put(entry.Topology, e)
-	for _, name := range all {
+	for i, name := range all {
+		b.Peers.Up(name, uint64(i+1))
 		b.Peers.SetLevel(name, topology.LowestLevel, 1)
 	}
 	b.formatLevel = topology.LowestLevel - 1

@@ -188,14 +188,15 @@ func (l *Endpoint) AwaitFormerCluster(ctx context.Context, f Founding) error {
 
 // awaitSighting waits for a sighting that allows a return. It gives up after f.Delay, unless it has seen a cluster.
 func (l *Endpoint) awaitSighting(ctx context.Context, f Founding) (isFound bool, err error) {
-	end := time.Now().Add(f.Delay)
+	var alone meeting
 	for {
+		delay := alone.remainingDelay(nil, f.Delay, time.Now())
 		switch seen := l.sightings.get(); {
 		case seen.allowsReturn():
 			return true, nil
 		case seen.showsCluster():
 			f.Waits(seen.whyWait())
-		case !time.Now().Before(end):
+		case delay <= 0:
 			return false, nil
 		}
 		if base.Sleep(ctx, min(listenInterval, max(f.Delay, time.Millisecond))) != nil {

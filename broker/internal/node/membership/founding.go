@@ -138,20 +138,23 @@ func (e evidence) isUnopposed() bool {
 	return e.hasAskedAway && !e.answers.mayHaveData && !e.after.IsDoubted
 }
 
-// meeting records when the set of agreed founders last changed. A founder that has just arrived may be the only one
-// that a former cluster reaches, so each change restarts Founding.Delay. That gives the new founder time to sight
-// the former cluster.
+// meeting measures how long the same founders have listened for a former cluster. A founder that has just arrived may
+// be the only one that such a cluster reaches, so each change of the agreed founders restarts Founding.Delay.
 type meeting struct {
-	agreed []string
-	since  time.Time
+	agreed    []string
+	lastRound time.Time
+	listened  time.Duration
 }
 
 // remainingDelay returns how much longer the agreed founders must listen. It is not positive once they are done.
+// A round counts for at most surveyInterval, because a broker that was paused or starved has heard nobody meanwhile.
 func (m *meeting) remainingDelay(agreed []string, delay time.Duration, now time.Time) time.Duration {
-	if m.since.IsZero() || !slices.Equal(agreed, m.agreed) {
-		m.agreed, m.since = agreed, now
+	if m.lastRound.IsZero() || !slices.Equal(agreed, m.agreed) {
+		*m = meeting{agreed: agreed, lastRound: now}
 	}
-	return delay - now.Sub(m.since)
+	m.listened += min(now.Sub(m.lastRound), surveyInterval)
+	m.lastRound = now
+	return delay - m.listened
 }
 
 // foundNew lets this broker vote in a cluster that doesn't exist yet.

@@ -132,7 +132,8 @@ func (m *Member) commitJoin(ctx context.Context, r joinRequest) error {
 	case errors.Is(err, placement.ErrNameTaken):
 		// The sender has a member's name, but not its data. It gets the unchanged list, and starts as that member's
 		// replacement. It takes part once an operator confirms the loss.
-		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name)
+		m.Logger.Warn("a broker of the cluster has come back without its data", "broker", r.Name, "to let it in", "mirrormq replace "+r.Name,
+			"if a group has lost its majority", "mirrormq recover")
 		return nil
 	case isRefused || errors.Is(err, metadata.ErrNoMembers):
 		return err

@@ -33,6 +33,8 @@ type Config struct {
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	Servers  *base.Table[entry.GroupID, *gateway.Server]
 	Replicas Replicas
+	// Recoveries rewrites the replicas from which groups go on after the loss of their majority. It may be nil.
+	Recoveries Recoveries
 	// OnTakeover stops this broker, because a standby of its cluster was promoted. It gets the new cluster's members.
 	OnTakeover func(*memberlist.Members)
 	// KeepMembers persists the member list for the next start.
@@ -62,6 +64,10 @@ func (m *Member) SetMembers(members *memberlist.Members) {
 	// A founder must restart if its flags made it open other groups than the cluster was founded with.
 	if err := m.Cluster.Founding.CheckFirstMembers(members); err != nil {
 		m.Life.Fail(err)
+		return
+	}
+	if m.Layout.IsAbandonedBy(members) {
+		m.Life.Fail(placement.ErrAbandoned)
 		return
 	}
 	m.Cluster.Roster.SetMembers(members)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -18,6 +19,14 @@ type Replicas interface {
 	// group may still rely on that replica's acks. So if this broker gets a replica of the group again, it must not
 	// help to elect a leader whose log ends before that position: see replicate.Config.Promised.
 	Forget(g entry.GroupID, reached entry.Position) error
+}
+
+// Recoveries makes this broker's replica the only voter of a group that has lost its majority.
+type Recoveries interface {
+	// IsDue reports whether a recovery has chosen this broker, and the replica is not rewritten yet.
+	IsDue(entry.GroupID) bool
+	// TakeOver rewrites the replica. REQUIRES: it is not open.
+	TakeOver(entry.GroupID) error
 }
 
 // AlignReplicas opens the replicas of queue groups that are newly placed on this broker, and closes
@@ -34,6 +43,8 @@ func (m *Member) AlignReplicas(ctx context.Context) error {
 	for id := range m.Layout.QueueGroups() {
 		has, wanted := m.Groups.Get(id) != nil, m.Layout.WantsReplica(id)
 		switch {
+		case m.Recoveries != nil && m.Recoveries.IsDue(id):
+			errs = append(errs, m.takeOver(id))
 		case wanted && !has:
 			if err := m.openReplica(id); err != nil {
 				m.Life.Fail(err)
@@ -57,6 +68,37 @@ func (m *Member) openReplica(id entry.GroupID) error {
 	return err
 }
 
+func (m *Member) stopReplica(g *queuegroup.Group) {
+	m.Groups.Delete(g.ID()) // From now on, this broker fetches the group's message bodies from other brokers.
+	g.Loop().Stop()
+	g.Checkpoints().Wait()
+	g.Node().Ring().Release() // Free the entries that the replica keeps in memory.
+	m.Cluster.Elections.RemoveGroup(g.ID())
+	m.Servers.Delete(g.ID())
+}
+
+// takeOver lets a group go on from this broker's replica. If the rewrite fails, so does the broker, and its next start
+// tries again.
+func (m *Member) takeOver(id entry.GroupID) error {
+	// With the old member list on disk, the next start would trust the brokers that the recovery has given up.
+	if err := m.persistMembers(); err != nil {
+		return err
+	}
+	if g := m.Groups.Get(id); g != nil {
+		m.stopReplica(g)
+	}
+	err := m.Recoveries.TakeOver(id)
+	if err == nil {
+		err = m.openReplica(id)
+	}
+	if err != nil {
+		m.Life.Fail(fmt.Errorf("the recovery of group %d: %w", id, err))
+		return err
+	}
+	m.Logger.Warn("a group that has lost its majority goes on from this broker", "group", id)
+	return nil
+}
+
 // closeReplica drops this broker's replica of a group after another broker has taken the replica over. Dropping the
 // replica discards entries that this broker has acked, so the group must no longer depend on it. closeReplica
 // therefore asks the leader twice to confirm that this broker is not a member: before it stops the replica, and
@@ -70,12 +112,7 @@ func (m *Member) closeReplica(ctx context.Context, id entry.GroupID) error {
 		return err
 	}
 	g := m.Groups.Get(id)
-	m.Groups.Delete(id) // From now on, this broker fetches the group's message bodies from other brokers.
-	g.Loop().Stop()
-	g.Checkpoints().Wait()
-	g.Node().Ring().Release() // Free the entries that the replica keeps in memory.
-	m.Cluster.Elections.RemoveGroup(id)
-	m.Servers.Delete(id)
+	m.stopReplica(g)
 	err := m.checkRemoved(ctx, id)
 	if err == nil {
 		err = m.Replicas.Forget(id, g.Node().Status().Last)

@@ -17,9 +17,12 @@ const historyFlushTime = time.Second
 // Histories owns the waits that make an exchange's history complete before a bind copies it. A history is a queue
 // with the exchange's recent messages, which each newly bound destination gets.
 //
-// A publish that was routed just before a bind does not go to the new destination. It must therefore reach the
+// A publish that was routed just before a bind does not go to the new destination. It should therefore reach the
 // history before the history is copied. So such a bind starts a flush: each broker waits until the publishes that it
 // has routed so far have reached their groups. See Flushes.
+//
+// The wait has a time limit, so no promise rests on it. It keeps the usual publishes in order, and serves those without
+// a confirm. The others look for new bindings themselves: see topology.Entrant.
 type Histories struct {
 	base.Runtime
 	state    *lockedState

@@ -125,7 +125,12 @@ func (r *replica) open(c Config, state *topology.State) {
 }
 
 // AppendBatch implements raftgroup.StateMachine, and so do the methods below.
-func (r *replica) AppendBatch(dst []byte, now int64) []byte { return topology.AppendBatch(dst, now) }
+func (r *replica) AppendBatch(dst []byte, _ int64) []byte {
+	if r.cluster.Alone() {
+		r.cluster.Clock.RecordStep()
+	}
+	return topology.AppendBatch(dst, r.cluster.Clock.Date().UnixNano())
+}
 
 // Proposed lets distant mirrors commit the entry by themselves: see replicate.Node.ShareSyncs. A change waits until all
 // brokers have applied it, and they would otherwise learn of the commit one round trip later.

@@ -28,6 +28,8 @@ import (
 type Config struct {
 	// Room says whether a broker is too low on memory or disk space to take a relocated queue. It may be nil.
 	Room *room.Gate
+	// DiskRooms is grouping.RelocatorConfig.DiskRooms.
+	DiskRooms func(context.Context) map[string]int64
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *placement.Layout

@@ -1,12 +1,16 @@
 package metadata
 
 import (
+	"time"
+
 	"github.com/mirrormq/mirrormq/broker/internal/node/freshness"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -46,9 +50,9 @@ func (m *Store) openFreshness(runtime base.Runtime) {
 func (m *Store) openRegistry(runtime base.Runtime) {
 	m.Jobs = registry.New(registry.Config{
 		Runtime: runtime, Topology: m, Journal: m.Journal, Observer: m.Observer, Layout: m.Layout,
-		Assigner: grouping.NewAssigner(m, m.Gateways, m.Layout),
+		Assigner: grouping.NewAssigner(m, m.Gateways, m.Layout, m.Cluster.Peers.Missing),
 		Gateways: m.Gateways, Groups: m.Groups, Counters: m.Counters, Boot: m.Boot, Defaults: m.Defaults,
-		MQTTLimits: m.MQTTLimits(), AwaitRoom: m.Limits.awaitRoom, Leads: m.Leads,
+		MQTTLimits: m.MQTTLimits(), AwaitRoom: m.Limits.awaitRoom, Leads: m.Leads, Room: m.Room,
 	})
 }
 
@@ -66,7 +70,7 @@ func (m *Store) openRelocations(runtime base.Runtime) {
 	}
 	m.Relocator = &grouping.Relocator{RelocatorConfig: grouping.RelocatorConfig{
 		Context: m.Context, Logger: m.Logger, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
-		Missing: m.Cluster.Peers.Missing, Unflushed: m.Cluster.Applied.Unflushed,
+		Missing: m.Cluster.Peers.Missing, Unflushed: m.Cluster.Applied.Unflushed, DiskRooms: m.DiskRooms, BrokersOf: m.Layout.BrokersOf,
 	}}
 	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}
 }
@@ -77,7 +81,7 @@ func (m *Store) connectReplica(runtime base.Runtime) {
 	r.jobs = loopJobs{
 		policies: m.Policies, memoryQueues: m.MemoryQueues, discarder: m.Discarder, flushes: m.Flushes, histories: m.Histories,
 		journal: m.Journal, admissions: m.admissions, prover: m.prover,
-		overdueHolds: grouping.NewOverdueHolds(runtime, r.loop, m.Relocator),
+		overdueHolds: grouping.NewOverdueHolds(runtime, datedLoop{r.loop, m.Cluster.Clock}, m.Relocator),
 		upkeep: &upkeep{
 			loop: r.loop, isAlone: m.Cluster.Alone, peers: m.Cluster.Peers, announced: m.Cluster.Announced,
 			layout: m.Layout, gateways: m.Gateways, logger: m.Logger,
@@ -107,3 +111,11 @@ func (m *Store) ForGroups() queuegroup.Metadata {
 		*registry.Reconciler
 	}{m, m.Expiries, m.Reconciler}
 }
+
+// datedLoop implements grouping.Loop. Its time is the date, as in the topology's entries.
+type datedLoop struct {
+	*raftgroup.Loop
+	clock *clustertime.Clock
+}
+
+func (l datedLoop) Now() time.Time { return l.clock.Date() }

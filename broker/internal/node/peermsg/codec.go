@@ -23,6 +23,8 @@ const (
 	kindVouch        = 47
 	kindVouched      = 48
 	kindSiteQuestion = 50
+
+	kindReplicaQuestion = 51
 )
 
 // diskNearlyFullBit is a flag in the field n of the frame that carries a Status.
@@ -35,7 +37,7 @@ func Is(b []byte) bool {
 	}
 	switch b[1] {
 	case kindApplied, kindWiped, kindReplace, kindIncarnation, kindStatus, kindQuestion, kindAnswer,
-		kindCatchUp, kindSlowDown, kindVouch, kindVouched, kindSiteQuestion:
+		kindCatchUp, kindSlowDown, kindVouch, kindVouched, kindSiteQuestion, kindReplicaQuestion:
 		return true
 	}
 	return false
@@ -59,6 +61,7 @@ func Append(dst []byte, message Message) []byte {
 		f = frame{kind: kindIncarnation, text: m.Broker, seq: m.Incarnation}
 	case Status:
 		f = frame{kind: kindStatus, text: strings.Join(m.Addresses, " "), data: []byte(m.Alarm), seq: uint64(m.Sent), numbers: m.Uses}
+		f.call, f.m, f.code = m.Era, uint64(m.Time), uint64(m.Guess)
 		if m.IsDiskNearlyFull {
 			f.n = diskNearlyFullBit
 		}
@@ -74,6 +77,8 @@ func Append(dst []byte, message Message) []byte {
 		f = frame{kind: kindVouch, seq: m.Boot, call: m.Round, n: m.Voter, m: m.Landmark}
 	case Vouched:
 		f = frame{kind: kindVouched, seq: m.Boot, call: m.Round, n: m.Voter, m: m.Landmark}
+	case ReplicaQuestion:
+		f = frame{kind: kindReplicaQuestion, call: m.Call}
 	case SiteQuestion:
 		f = frame{kind: kindSiteQuestion, call: m.Call, data: m.Payload}
 	}
@@ -98,7 +103,7 @@ func Parse(b []byte) (Message, error) {
 	case kindStatus:
 		return Status{
 			Addresses: strings.Fields(f.text), Alarm: string(f.data), IsDiskNearlyFull: f.n&diskNearlyFullBit != 0,
-			Sent: int64(f.seq), Uses: f.numbers,
+			Sent: int64(f.seq), Uses: f.numbers, Era: f.call, Time: int64(f.m), Guess: int64(f.code),
 		}, nil
 	case kindQuestion:
 		return Question{Call: f.call, Payload: f.data}, nil
@@ -112,6 +117,8 @@ func Parse(b []byte) (Message, error) {
 		return Vouch{Boot: f.seq, Round: f.call, Voter: f.n, Landmark: f.m}, nil
 	case kindVouched:
 		return Vouched{Boot: f.seq, Round: f.call, Voter: f.n, Landmark: f.m}, nil
+	case kindReplicaQuestion:
+		return ReplicaQuestion{Call: f.call}, nil
 	case kindSiteQuestion:
 		return SiteQuestion{Call: f.call, Payload: f.data}, nil
 	}

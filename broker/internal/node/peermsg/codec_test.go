@@ -26,8 +26,10 @@ var examples = map[string]Message{
 	"replace":      Replace{Broker: "b2", Incarnation: 3},
 	"incarnation":  Incarnation{Broker: "b2", Incarnation: 3},
 	"status":       Status{Addresses: []string{"a", "b"}, Alarm: "disk", Sent: 2, Uses: []uint64{3}},
+	"status-time":  Status{Addresses: []string{"a"}, Sent: 2, Era: 3, Time: 4, Guess: 5},
 	"status-full":  Status{Addresses: []string{"a"}, IsDiskNearlyFull: true, Sent: 1 << 40, Uses: []uint64{1 << 63, 300, 0}},
 	"site":         SiteQuestion{Call: 3, Payload: someBytes},
+	"replicas":     ReplicaQuestion{Call: 3},
 	"ask":          Question{Call: 3, Payload: someBytes},
 	"answer":       Answer{Call: 3, Payload: someBytes},
 }

@@ -27,8 +27,11 @@ type Status struct {
 	// IsDiskNearlyFull says that the sender has used up much of the space that was left when its disk alarm began.
 	// It has no meaning without a disk alarm. Releases up to 0.6.0 ignore it.
 	IsDiskNearlyFull bool
-	// Sent is the sender's clock, in Unix milliseconds.
+	// Sent is the sender's wall clock, in Unix milliseconds.
 	Sent int64
+	// Era, Time and Guess come from a clustertime.Reading. Releases up to 0.7.0 ignore them, and send 0.
+	Era         uint64
+	Time, Guess int64
 	// Uses is the sender's usage of limits. It has three numbers for each vhost and user with limits: a hash of the
 	// name, the number of connections, and the number of channels.
 	Uses []uint64
@@ -66,7 +69,13 @@ type Question struct {
 // SiteQuestion carries a request of package standby. A broker answers it even if it serves no clients.
 type SiteQuestion Question
 
-// Answer answers the Question or SiteQuestion with the same Call. An empty payload means that the
+// ReplicaQuestion asks for a report on the receiver's replicas: see package recovery. A broker answers it even if it
+// serves no clients. It needs format level 8.
+type ReplicaQuestion struct{ Call uint64 }
+
+func (ReplicaQuestion) isMessage() {}
+
+// Answer answers the question with the same Call. An empty payload means that the
 // broker is busy, or that the answer is too large.
 type Answer struct {
 	Call    uint64

@@ -2,7 +2,7 @@
 //
 //   - [Table] knows which brokers are reachable. It trusts a broker only with the data directory that it first met.
 //   - [Routes] knows which brokers can't reach each other.
-//   - [Statuses] exchanges alarms, client addresses and the usage of limits.
+//   - [Statuses] exchanges alarms, clocks, client addresses and the usage of limits.
 //   - [Overview] combines those three for each broker.
 //   - [AppliedIndexes] exchanges each broker's index in the topology's log, so that a queue declared at one
 //     broker is usable at every broker.

@@ -28,21 +28,33 @@ func (t *Table) MostGroups() (groups int) {
 }
 
 // FormatLevel returns the highest format level that all brokers can read. It returns 0 while any
-// broker is unreachable, because that broker may come back running another release.
+// broker is unreachable or kept out, because that broker's data may come back with another release.
 func (t *Table) FormatLevel() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	level := uint64(topology.FormatLevel)
 	for _, name := range t.layout.BothSites() {
 		if name != t.layout.Self() {
-			level = min(level, t.mu.byName[name].level) // An unreachable broker's level is 0.
+			level = min(level, t.mu.byName[name].memberLevel())
 		}
 	}
 	return level
 }
 
-// LevelOf returns the highest format level that another broker reads, or 0 if it can't be reached.
-func (t *Table) LevelOf(name string) uint64 { return t.get(name).level }
+// LevelOf returns the highest format level that another broker reads, or 0 if it is unreachable or kept out.
+func (t *Table) LevelOf(name string) uint64 {
+	p := t.get(name)
+	return p.memberLevel()
+}
+
+// memberLevel returns 0 unless the peer takes part. A wiped broker announces a level too, but doesn't speak for the
+// member whose name it has.
+func (p *peer) memberLevel() uint64 {
+	if p.state != peerTrusted {
+		return 0
+	}
+	return p.level
+}
 
 // BelowLowestLevel returns the other brokers that have not announced that they read topology.LowestLevel, the
 // lowest format level that this release works with.

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 )
@@ -39,7 +40,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 		out.Use(testBackbone{out.Backbone(), n, name})
 		n[name] = &testBroker{
 			Routes: NewRoutes(layout, table, out), applied: NewAppliedIndexes(layout, table, out, nobody), network: n,
-			statuses: NewStatuses(base.Runtime{Logger: logger}, layout, table, out, nil, nil, nobody),
+			statuses: NewStatuses(base.Runtime{Logger: logger}, layout, table, out, nil, clustertime.New(clustertime.Config{}), nil, nobody),
 		}
 	}
 	return n

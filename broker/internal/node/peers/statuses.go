@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -38,7 +39,7 @@ type Broker interface {
 }
 
 // Statuses owns the announced status of every broker, including this one. A status has the client
-// addresses, any memory or disk alarm, and the usage of those vhosts and users that have limits. As
+// addresses, the clocks, any memory or disk alarm, and the usage of those vhosts and users that have limits. As
 // in RabbitMQ, one broker's alarm blocks publishers on all brokers, because their messages are
 // copied to that broker's disk. The exception is a sick broker that sits out, and takes no entries.
 type Statuses struct {
@@ -47,6 +48,7 @@ type Statuses struct {
 	peers               *Table
 	lanes               *lanes.Lanes
 	broker              Broker
+	clock               *clustertime.Clock
 	isOwnDiskNearlyFull func() bool
 	sitsOut             func(name string) bool // see health.Monitor.SitsOut
 
@@ -56,7 +58,6 @@ type Statuses struct {
 		alarms    map[string]apitypes.Alarm          // by broker
 		fullDisks map[string]bool                    // by broker: whether a disk with an alarm is nearly full
 		uses      map[string]map[uint64]topology.Use // by broker, then by hash of the vhost or user
-		clocks    map[string]bool                    // true for the brokers whose wall clock differs from the local one
 		announced time.Time                          // time of this broker's last periodic announcement
 		alarmed   time.Time                          // when an alarm last began or ended
 	}
@@ -70,14 +71,13 @@ type Statuses struct {
 // NewStatuses returns a Statuses without addresses and alarms. isDiskNearlyFull describes this broker, and may be nil.
 func NewStatuses(
 	runtime base.Runtime, layout *placement.Layout, peers *Table, lanes *lanes.Lanes, broker Broker,
-	isDiskNearlyFull func() bool, sitsOut func(name string) bool,
+	clock *clustertime.Clock, isDiskNearlyFull func() bool, sitsOut func(name string) bool,
 ) *Statuses {
-	s := &Statuses{Runtime: runtime, layout: layout, peers: peers, lanes: lanes, broker: broker, isOwnDiskNearlyFull: isDiskNearlyFull, sitsOut: sitsOut}
+	s := &Statuses{Runtime: runtime, layout: layout, peers: peers, lanes: lanes, broker: broker, clock: clock, isOwnDiskNearlyFull: isDiskNearlyFull, sitsOut: sitsOut}
 	s.mu.addresses = make(map[string][]string)
 	s.mu.alarms = make(map[string]apitypes.Alarm)
 	s.mu.fullDisks = make(map[string]bool)
 	s.mu.uses = make(map[string]map[uint64]topology.Use)
-	s.mu.clocks = make(map[string]bool)
 	return s
 }
 
@@ -140,7 +140,7 @@ func (s *Statuses) SetAddresses(name string, addresses []string) {
 // SetOwnAddresses is like SetAddresses for this broker, and announces the change.
 func (s *Statuses) SetOwnAddresses(addresses []string) {
 	s.SetAddresses(s.layout.Self(), addresses)
-	s.announceToAll()
+	s.AnnounceToAll()
 }
 
 // PeerDown forgets the alarm and the usage of a broker that has become unreachable.
@@ -152,7 +152,7 @@ func (s *Statuses) PeerDown(name string) {
 // Tick announces this broker's status if that is due. Call it every AlarmInterval.
 func (s *Statuses) Tick(now time.Time) {
 	if s.isDue(s.layout.Self(), now) {
-		s.announceToAll()
+		s.AnnounceToAll()
 	}
 }
 
@@ -162,13 +162,16 @@ func (s *Statuses) Announce(to string) { s.lanes.TellLatest(to, s.own) }
 // own returns this broker's current status.
 func (s *Statuses) own() peermsg.Status {
 	addresses, alarm := s.get(s.layout.Self())
+	clocks := s.clock.Reading()
 	return peermsg.Status{
-		Addresses: addresses, Alarm: string(alarm), Sent: time.Now().UnixMilli(), Uses: s.usesHere(),
+		Addresses: addresses, Alarm: string(alarm), Uses: s.usesHere(),
+		Sent: clocks.Wall / int64(time.Millisecond), Era: clocks.Era, Time: clocks.Time, Guess: clocks.Guess,
 		IsDiskNearlyFull: s.isOwnDiskNearlyFull != nil && s.isOwnDiskNearlyFull(),
 	}
 }
 
-func (s *Statuses) announceToAll() {
+// AnnounceToAll sends this broker's status to all reachable brokers.
+func (s *Statuses) AnnounceToAll() {
 	for _, name := range s.peers.LivingOthers() {
 		s.Announce(name)
 	}
@@ -177,7 +180,9 @@ func (s *Statuses) announceToAll() {
 // Receive handles another broker's status announcement.
 func (s *Statuses) Receive(from string, m peermsg.Status) {
 	alarm := apitypes.Alarm(m.Alarm)
-	s.compareClocks(from, m.Sent)
+	if m.Sent != 0 && !s.peers.IsWiped(from) { // Release 0.1.0 sends no time, and another cluster has its own.
+		s.clock.Hear(from, clustertime.Reading{Wall: m.Sent * int64(time.Millisecond), Era: m.Era, Time: m.Time, Guess: m.Guess})
+	}
 	s.setUses(from, m.Uses)
 	s.SetAddresses(from, m.Addresses)
 	s.setDiskNearlyFull(from, m.IsDiskNearlyFull)
@@ -192,7 +197,7 @@ func (s *Statuses) Receive(from string, m peermsg.Status) {
 // SetAlarm sets this broker's resource alarm and announces it to all brokers.
 func (s *Statuses) SetAlarm(alarm apitypes.Alarm) {
 	s.setAlarm(s.layout.Self(), alarm)
-	s.announceToAll()
+	s.AnnounceToAll()
 	s.ApplyAlarms()
 }
 

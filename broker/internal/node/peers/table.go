@@ -17,6 +17,7 @@ import (
 //	peerAway    -> peerTrusted   Up: it connects with the expected incarnation, or for the first time
 //	peerAway    -> peerWiped     Up: it connects with another incarnation
 //	peerWiped   -> peerTrusted   Admit: it has become a member with its new incarnation
+//	peerTrusted -> peerWiped     ShutOutAbandoned: a recovery has given up its data
 //	any state   -> peerAway      Down: it can't be reached
 type peerState byte
 
@@ -40,6 +41,8 @@ type peer struct {
 	// the local member list is outdated, and still expects that broker's data directory. HearsJoined detects this
 	// case from the peer's raft id.
 	joined bool
+	// isAbandoned is true if the peer counts as wiped because a recovery has given up its data: see abandoned.go.
+	isAbandoned bool
 	// isForeign is true if the peer counts as wiped because it belongs to another cluster.
 	isForeign bool
 	// hasOtherFounders is true if the peer is away because its cluster has other founders.
@@ -127,6 +130,8 @@ func (t *Table) Up(name string, incarnation uint64) (trusted bool, expected uint
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	peer := t.mu.byName[name]
+	peer.isAbandoned = t.isAbandoned(name, incarnation, trusted)
+	trusted = trusted && !peer.isAbandoned
 	peer.state = peerWiped
 	if trusted {
 		peer.state = peerTrusted
@@ -161,7 +166,7 @@ func (t *Table) Down(name string) {
 	defer t.mu.Unlock()
 	peer := t.mu.byName[name]
 	peer.state, peer.incarnation, peer.since, peer.level = peerAway, 0, time.Now(), 0
-	peer.isForeign, peer.accepts = false, false
+	peer.isForeign, peer.isAbandoned, peer.accepts = false, false, false
 }
 
 // get returns a copy of a peer's state, or the zero peer for an unknown name.

@@ -65,6 +65,6 @@ func (s *Statuses) AnnounceSoon() {
 	s.Spawn(func() {
 		_ = base.Sleep(s.Context, announceDelay)
 		s.soon.Store(false)
-		s.announceToAll()
+		s.AnnounceToAll()
 	})
 }

@@ -24,7 +24,9 @@ const (
 
 // hasNewID reports whether a wiped peer is a replacement, or has joined under a former member's name. Its raft id is
 // then new.
-func hasNewID(p *peer) bool { return placement.IsReplacement(p.incarnation) || p.joined }
+func hasNewID(p *peer) bool {
+	return !p.isAbandoned && (placement.IsReplacement(p.incarnation) || p.joined)
+}
 
 // AcceptsRaft reports whether a broker's raft messages are passed to raft. That is the case if the sender is trusted,
 // that is, reachable and not wiped. It is also the case for a wiped sender with a new raft id. While this broker was
@@ -43,7 +45,7 @@ func (t *Table) MayReceiveRaft(name string) bool {
 }
 
 // ToNotify returns the brokers that need a peermsg.Wiped now, as a map from name to incarnation.
-// These are the wiped brokers that still have their initial raft id.
+// These are the wiped brokers that still have their initial raft id, and the abandoned ones.
 func (t *Table) ToNotify() map[string]uint64 {
 	incarnations := make(map[string]uint64)
 	t.mu.Lock()
@@ -68,15 +70,19 @@ func (t *Table) ApproveReplacement(name string, replacement uint64) {
 }
 
 // Replacements returns the ids of the reachable replacements that should be members of the groups, by
-// broker name. Each of these replacements is already trusted, or an operator has approved it.
+// broker name. Each of these replacements is already trusted, or an operator has approved it. A recovery approves the
+// replacements of the brokers whose data it gives up.
 func (t *Table) Replacements(now time.Time) map[string]uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var ids map[string]uint64 // Allocated lazily: this runs at every tick and usually finds none.
 	for name, peer := range t.mu.byName {
 		// A replacement's incarnation is also its raft id.
+		if !placement.IsReplacement(peer.incarnation) || peer.isAbandoned {
+			continue
+		}
 		isApproved := peer.replacement == peer.incarnation && now.Before(peer.replacementUntil)
-		if placement.IsReplacement(peer.incarnation) && (peer.state == peerTrusted || isApproved) {
+		if peer.state == peerTrusted || isApproved || t.layout.Members().Named(name).IsAbandoned() {
 			if ids == nil {
 				ids = make(map[string]uint64)
 			}
@@ -94,7 +100,7 @@ func (t *Table) Admit(m replicate.Members) (admitted []string) {
 	defer t.mu.Unlock()
 	for _, name := range t.layout.BothSites() {
 		peer := t.mu.byName[name]
-		if peer.state != peerWiped {
+		if peer.state != peerWiped || peer.isAbandoned {
 			continue
 		}
 		if m.Has(peer.incarnation) || peer.incarnation == t.layout.JoinedIncarnation(name) {

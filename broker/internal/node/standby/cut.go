@@ -129,7 +129,7 @@ func (s *Site) makeCut(ctx context.Context) (*entry.Cut, error) {
 
 // readMovingLogs takes the two readings.
 func (s *Site) readMovingLogs(ctx context.Context, leaders []string) (*entry.Cut, error) {
-	at := s.Clock()
+	at := s.Clock.Date()
 	positions, err := s.readAll(ctx, leaders, reading{})
 	if err != nil {
 		return nil, err

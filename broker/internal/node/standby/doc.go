@@ -15,6 +15,9 @@
 // The later entries, the tail, wait in the log. A promotion takes their messages, but not their removals. So a cut that
 // stands still costs duplicates, and never messages.
 //
+// This relies on one rule: a removal shares the entry of its store, or is submitted only once a majority has the store.
+// Transactions, dead letters, moves of queues and of messages, links, and MQTT's wills and QoS 2 must all keep it.
+//
 // # Catch-ups
 //
 // If a standby is too far behind in a group, the group's leader transfers a checkpoint and the message bodies. That

@@ -37,6 +37,9 @@ func (s *Site) describeGroups(ctx context.Context, cut *entry.Cut, groups int) [
 	return taken
 }
 
+// lagRounding exceeds the error of a group's lag, which is rounded to whole seconds.
+const lagRounding = 600 * time.Millisecond
+
 // lastProposal returns when the leader proposed the last batch in a range of a group's entries, which excludes its
 // lower bound. The group has confirmed no later entry before that time. The result is zero if it finds no batch.
 func (s *Site) lastProposal(g entry.GroupID, after, upto uint64) time.Time {
@@ -46,7 +49,10 @@ func (s *Site) lastProposal(g entry.GroupID, after, upto uint64) time.Time {
 		e, err := s.Log.ReadEntry(g, index, nil)
 		if err == nil && e.Kind == 0 && len(e.Payload) >= timeEnd {
 			at := int64(binary.LittleEndian.Uint64(e.Payload[1:timeEnd]))
-			return time.Unix(0, min(at, s.Clock().UnixNano())).UTC()
+			if g != entry.Topology { // A queue group's time may be ahead of the date. Too early a result does no harm.
+				at += int64(min(s.Clock.Group(g).Lag(), 0) - lagRounding)
+			}
+			return time.Unix(0, min(at, s.Clock.Date().UnixNano())).UTC()
 		}
 	}
 	return time.Time{}

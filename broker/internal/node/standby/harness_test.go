@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -82,7 +83,7 @@ func newBroker(t *testing.T, name string, r Record) *testBroker {
 	testsupport.Must(t, err)
 	t.Cleanup(func() { _ = store.Close() }) // Some tests break the disk.
 	layout := placement.NewLayout(placement.LayoutConfig{Self: name}, twoSites(), 1)
-	b.Site = New(Config{Life: lifecycle.New(t.Context()), Layout: layout, Data: data, Log: store, Clock: time.Now, Logger: quiet}, r)
+	b.Site = New(Config{Life: lifecycle.New(t.Context()), Layout: layout, Data: data, Log: store, Clock: clustertime.New(clustertime.Config{}), Logger: quiet}, r)
 	b.cluster, b.metadata = b, b
 	b.leaderOf = func(g entry.GroupID) string { return layout.Names()[g] }
 	b.others = func(ctx context.Context, _ string, q question) (a answer) {

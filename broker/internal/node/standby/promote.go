@@ -79,7 +79,7 @@ func (s *Site) newTakeover(ctx context.Context, r Record) (*entry.Takeover, erro
 	var name string
 	s.metadata.View(func(t *topology.State) { name = t.ClusterName() })
 	return &entry.Takeover{
-		Broker: s.Layout.Self(), At: s.Clock().UTC(), From: former.Cluster, FromName: name, Cut: *r.Cut,
+		Broker: s.Layout.Self(), At: s.Clock.Date().UTC(), From: former.Cluster, FromName: name, Cut: *r.Cut,
 		Groups: s.describeGroups(ctx, r.Cut, len(former.Groups)), Earlier: former.Takeover,
 	}, nil
 }

@@ -96,7 +96,7 @@ func (s *Site) describe(name string) (v apitypes.Standby) {
 	isActive := !s.Layout.StandsBy()
 	v.HoldsBackLevel = isActive && max(s.metadata.FormatLevel(), s.cluster.LevelOf(name)) < topology.FormatLevel
 	if !v.CompleteUpTo.IsZero() {
-		lag := max(s.Clock().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()
+		lag := max(s.Clock.Date().Sub(v.CompleteUpTo), 0).Round(time.Millisecond).Seconds()
 		v.Lag = &lag
 	}
 	return v

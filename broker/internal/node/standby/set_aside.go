@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
@@ -28,7 +29,7 @@ func SetAside(data datadir.Directory, r Record, logger *slog.Logger) error {
 	}
 	aside := asideOf(data, r)
 	// Move the files that make this broker a member of its former cluster, the log, and the streams' directory.
-	for _, name := range append(datadir.MemberFiles(), "log", filepath.Base(streamfiles.Root(data.Path))) {
+	for _, name := range append(datadir.MemberFiles(), "log", streamfiles.MarksName, filepath.Base(streamfiles.Root(data.Path))) {
 		if err := moveTree(data.Files, data.Path, aside, name); err != nil {
 			return err
 		}
@@ -80,6 +81,7 @@ func sizeOfTree(system files.System, path string) (bytes int64) {
 }
 
 // moveTree moves a file, or a directory with all below it, if it exists. files.System renames only files.
+// A volume that is mounted or linked at a directory stays there, for the broker's new data.
 func moveTree(system files.System, from, to, name string) error {
 	source, target := filepath.Join(from, name), filepath.Join(to, name)
 	info, err := system.Stat(source)
@@ -90,15 +92,46 @@ func moveTree(system files.System, from, to, name string) error {
 		return err
 	}
 	if !info.IsDir() {
-		return system.Rename(source, target)
+		return moveFile(system, source, target)
+	}
+	// The new directory must be durable before any file relies on it.
+	if err := errors.Join(system.MkdirAll(target, 0o700), system.SyncDirectory(to), system.SyncDirectory(filepath.Dir(to))); err != nil {
+		return err
 	}
 	children, err := system.ReadDir(source)
-	err = errors.Join(err, system.MkdirAll(target, 0o700))
 	for _, child := range children {
-		err = errors.Join(err, moveTree(system, source, target, child.Name()))
+		if child.Name() != files.LostAndFound {
+			err = errors.Join(err, moveTree(system, source, target, child.Name()))
+		}
 	}
 	if err := errors.Join(err, system.SyncDirectory(target), system.SyncDirectory(source)); err != nil {
 		return err
 	}
+	return files.RemoveUnlessVolume(system, source)
+}
+
+// moveFile renames a file, or copies it if it lies in another file system.
+func moveFile(system files.System, source, target string) error {
+	if err := system.Rename(source, target); !files.IsOtherVolume(err) {
+		return err
+	}
+	if err := copyFile(system, source, target); err != nil {
+		return fmt.Errorf("copying %s out of its volume: %w", source, err)
+	}
 	return system.Remove(source)
+}
+
+// copyFile makes a durable copy, and replaces any that an interrupted call has left.
+func copyFile(system files.System, source, target string) error {
+	in, err := files.Open(system, source)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := files.Create(system, target, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, in)
+	return errors.Join(err, out.Sync(), out.Close(), system.SyncDirectory(filepath.Dir(target)))
 }

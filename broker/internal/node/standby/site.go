@@ -20,6 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -36,7 +37,7 @@ type Config struct {
 	Layout *placement.Layout
 	Data   datadir.Directory
 	Log    *log.Log
-	Clock  func() time.Time
+	Clock  *clustertime.Clock
 	Logger *slog.Logger
 	// Disk returns the free space of the data directory's disk, and the limit of its alarm, in bytes.
 	Disk func() (free, limit int64)

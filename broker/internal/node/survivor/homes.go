@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -147,7 +146,7 @@ func (h *homes) revive(parts []part) {
 	home.info.ID = home.group.tail.QueueOf(home.info.ID)
 	q := h.known.deleted[home.info.ID]
 	if q == nil && slices.ContainsFunc(parts, part.hasGrown) {
-		q = recordOf(home.info)
+		q = queueargs.RecordOf(home.info.ID, home.info.Settings)
 	}
 	if q == nil || !q.MayRevive() || !slices.ContainsFunc(parts, part.hasMessages) {
 		return
@@ -166,23 +165,4 @@ func (h *homes) revive(parts []part) {
 	state.Revive(&renamed, home.group.id)
 	h.unite(parts, target{home.group, q.ID})
 	h.logger.Warn("a queue is declared for the sake of its messages: check its arguments and bindings", "queue", renamed.Name, "vhost", q.Vhost)
-}
-
-// recordOf returns a record for a queue whose declaration has not reached the standby. It has only the arguments that
-// can't change later, because a group doesn't know the others, or can't tell them from policies.
-func recordOf(info queue.Info) *topology.Queue {
-	s := info.Settings
-	arguments := amqp.Table{}
-	switch {
-	case s.Stream.Enabled():
-		arguments["x-queue-type"] = "stream"
-	case s.QuorumPriorities:
-		arguments["x-queue-type"] = "quorum"
-	case s.MaxPriority > 0:
-		arguments["x-max-priority"] = int32(s.MaxPriority)
-	}
-	if s.SingleActive {
-		arguments["x-single-active-consumer"] = true
-	}
-	return &topology.Queue{ID: info.ID, Vhost: s.Vhost, Name: s.Name, Durable: true, Type: topology.QueueType(arguments), Arguments: arguments}
 }

@@ -8,11 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
@@ -50,6 +52,7 @@ type remnant struct {
 	log     *log.Log
 	state   *queue.Machine
 	cut     uint64
+	clocks  clustertime.Record
 	streams *bodies.StreamParts
 }
 
@@ -60,6 +63,9 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 	for _, s := range survivors {
 		if s.ID != t.From {
 			return found, fmt.Errorf("%s doesn't belong to the cluster whose standby %s was promoted", s.data, t.Broker)
+		}
+		if err := s.checkWhole(); err != nil {
+			return found, err
 		}
 	}
 	newest := mostComplete(survivors, entry.Topology)
@@ -72,6 +78,7 @@ func Salvage(survivors []*Survivor, t *apitypes.Takeover, version string, w io.W
 		if err != nil {
 			return found, fmt.Errorf("group %d: %w", g, err)
 		}
+		r.clocks, _ = datadir.ReadTime(fullest.directory()) // Without a record, the group's time counts as the date.
 		// No survivor has a replica of this group. Its empty state adds nothing below.
 		if r.state.Applied() == 0 {
 			found.Unread = append(found.Unread, uint32(g))
@@ -138,7 +145,7 @@ func (s *Survivor) readRemnant(g entry.GroupID, cut uint64) (remnant, error) {
 		streams.Close()
 		return remnant{}, err
 	}
-	return remnant{g, s.log, state, cut, &bodies.StreamParts{Files: streams}}, nil
+	return remnant{id: g, log: s.log, state: state, cut: cut, streams: &bodies.StreamParts{Files: streams}}, nil
 }
 
 // writeRemnants writes the streams of all groups first, as the format demands.
@@ -210,7 +217,7 @@ func (r remnant) write(out *backupfile.Writer, known *topology.State) (err error
 		// queue, from which it was moved or dead-lettered later. Or its publisher may have sent it again.
 		m.Redelivered = true
 		// A backup lists one Copy for each queue that has the content. Here each queue's message is written alone.
-		copies := []backupfile.Copy{bodies.CopyOf(m, time.Unix(0, r.state.Now()))}
+		copies := []backupfile.Copy{bodies.CopyOf(m, r.clocks.DateOf(r.id, r.state.Now()))}
 		encoded = backupfile.AppendMessage(encoded[:0], &backupfile.Message{Content: content, Copies: copies})
 		if err := out.Messages(encoded); err != nil {
 			return err

@@ -1,32 +1,34 @@
 // Package survivor starts a new cluster from the data of one stopped broker, after the old cluster
 // has permanently lost its majority. It implements the commands "mirrormq recover" and "mirrormq salvage", and
-// rewrites the data of a promoted standby.
+// rewrites the data of a promoted standby. Package recovery uses its Takeover for single groups of a running cluster.
 package survivor
 
 import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
-	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // noCompaction is more slack than any log uses. A compaction would copy an overlay's log into memory.
 const noCompaction = 1 << 50
+
+var errReadOnly = errors.New("the data were opened only for reading")
 
 // Survivor is a stopped broker of a cluster that has permanently lost its majority. It can begin a
 // new cluster from its own data.
@@ -36,6 +38,8 @@ type Survivor struct {
 	Cluster string  `json:"cluster"`
 	ID      uint64  `json:"cluster_id"`
 	Groups  []Group `json:"groups"`
+	// HasHoles says that damage has taken records that a replay needs: see holes.go.
+	HasHoles bool `json:"has_holes,omitempty"`
 
 	data     string
 	overlay  files.System // nil unless the data must stay unchanged: see Read
@@ -81,14 +85,22 @@ func open(data, name string, overlay files.System) (*Survivor, error) {
 	if s.promises, err = datadir.OpenPromises(s.directory()); err != nil {
 		return nil, err
 	}
-	options := log.Options{Files: overlay}
+	options := log.Options{Files: overlay, Alone: true, OnDamage: func(entry.GroupID, uint64) {}}
 	if overlay != nil {
 		options.SlackBytes = noCompaction
 	}
 	if s.log, err = log.Open(filepath.Join(data, "log"), options); err != nil {
 		return nil, err
 	}
-	if err := s.readGroups(); err != nil {
+	if overlay == nil { // A replay would write the streams' files below the mount point.
+		if err := damage.AdoptVolumes(files.OS, data, slog.New(slog.DiscardHandler)); err != nil {
+			return nil, errors.Join(err, s.Close())
+		}
+	}
+	if s.HasHoles, err = hasHoles(s.log); err == nil {
+		err = s.readGroups()
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
@@ -103,6 +115,9 @@ func (s *Survivor) Close() error { return s.log.Close() }
 
 // readGroups rebuilds the topology from the log, and fills s.Groups.
 func (s *Survivor) readGroups() error {
+	if err := damage.CheckTopology(s.log); err != nil {
+		return err
+	}
 	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
 	if err == nil {
 		_, err = s.replay(entry.Topology, from.At, applyToTopology(state))
@@ -118,6 +133,7 @@ func (s *Survivor) readGroups() error {
 		}
 		s.Cluster, s.ID = strings.Join(s.layout.Names(), ","), s.layout.Members().Cluster
 	}
+	s.Groups = nil
 	for id := range s.layout.Groups() + 1 {
 		g := Group{ID: uint32(id), Queues: []string{}}
 		if _, last, ok := s.log.Bounds(entry.GroupID(id)); ok && last.Index > 0 {
@@ -149,7 +165,7 @@ func (s *Survivor) replay(g entry.GroupID, checkpoint entry.Position, apply repl
 // must be called again before the broker starts.
 func (s *Survivor) Begin(backbone string) error {
 	if s.overlay != nil {
-		return errors.New("the data were opened only for reading")
+		return errReadOnly
 	}
 	if err := s.checkRole(); err != nil {
 		return err
@@ -163,8 +179,11 @@ func (s *Survivor) Begin(backbone string) error {
 	if err := datadir.KeepSurvivor(s.directory(), members); err != nil {
 		return err
 	}
+	if err := s.passDamage(); err != nil {
+		return err
+	}
 	for id := len(members.Groups) - 1; id > 0; id-- {
-		if err := s.takeOverGroup(entry.GroupID(id)); err != nil {
+		if err := s.takeoverOf(entry.GroupID(id), members).Run(); err != nil {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
 	}
@@ -179,58 +198,23 @@ func (s *Survivor) Begin(backbone string) error {
 	if err := s.writeCheckpoint(entry.Topology, last, s.topology.Checkpoint); err != nil {
 		return fmt.Errorf("the topology: %w", err)
 	}
-	return errors.Join(datadir.EndRecovery(s.directory()), s.Close())
-}
-
-// takeOverGroup makes the local replica the only voter of a queue group. If there is no local replica, it
-// recreates the group's queues without messages.
-func (s *Survivor) takeOverGroup(id entry.GroupID) error {
-	state, from, err := raftgroup.Restore(s.log, id, queue.NewMachine, queue.Restore)
-	if err != nil {
-		return err
-	}
-	streams, err := openStreams(streamsConfig(s.directory(), id), state)
-	if err != nil {
-		return err
-	}
-	defer streams.Close()
-	apply := applyToQueues(state, streams)
-	last, err := s.replay(id, from.At, apply)
-	if err != nil {
-		return err
-	}
-	if last.Index == 0 { // This broker has no replica of the group.
-		var ops []byte
-		for _, q := range s.topology.Registry().All() {
-			if q.Group == id {
-				ops = queue.AppendCreate(ops, q.ID, queueargs.Defaults{}.Settings(q))
-			}
-		}
-		// If this broker has deleted an earlier replica of the group, it remembers that replica's last position (a
-		// promise). A replica doesn't lead while its log is behind its promise, so the new log starts there.
-		last = s.promises.Of(id)
-		last.Term, last.Index = max(last.Term, 1), max(last.Index, 1)
-		// Apply the ops as a made-up entry. Its term is 0, because queues ignore it.
-		if err := apply(0, last.Index, batchOf(time.Now().UnixNano(), ops)); err != nil {
+	if len(s.log.Holes()) > 0 {
+		if err := s.log.ForgetHoles(); err != nil {
 			return err
 		}
 	}
-	for _, q := range s.topology.Registry().All() {
-		if q.Group == id && q.IsStream() {
-			queue.AddLostStream(state, q.ID, queueargs.Defaults{}.Settings(q))
-		}
+	return errors.Join(datadir.EndRecovery(s.directory()), s.Close())
+}
+
+// takeoverOf describes how a queue group goes on in the new cluster with the given members.
+func (s *Survivor) takeoverOf(id entry.GroupID, members *memberlist.Members) Takeover {
+	_, last, _ := s.log.Bounds(id)
+	hard, _ := s.log.HardState(id)
+	begins := entry.Position{Term: max(last.Term, hard.Term) + 1, Index: max(last.Index, s.log.LastRefilled(id)) + madeUpEntries}
+	return Takeover{
+		Data: s.directory(), Log: s.log, Group: id, Voter: s.layout.ID(), Begins: begins,
+		Queues: s.topology.Registry().All(), FormatLevel: s.topology.FormatLevel(), Recoveries: members.Recoveries,
 	}
-	streams.Apply(jumpStreams(s.topology, state, state.Queues()...), state.Applied())
-	if err := streams.Sync(); err != nil {
-		return err
-	}
-	if err := s.writeCheckpoint(id, last, state.Checkpoint); err != nil {
-		return err
-	}
-	// An interrupted transfer from a former leader may have left the file "catch-up" among the streams' files. That
-	// file describes the transfer's target, the leader's checkpoint, and would make the next start trust the segments
-	// of that checkpoint. DropTarget deletes it.
-	return streams.DropTarget()
 }
 
 // writeCheckpoint stores a group's state in a checkpoint that names this broker as the only voter.
@@ -238,19 +222,33 @@ func (s *Survivor) writeCheckpoint(id entry.GroupID, at entry.Position, state fu
 	return s.log.Checkpoint(id, at, raftgroup.WithHead(raftgroup.Head{Members: replicate.Members{Voters: []uint64{s.layout.ID()}}}, state))
 }
 
-// Lacks returns the groups in which another survivor of the same cluster is ahead of s.
+// Lacks returns the groups in which another survivor of the same cluster is ahead of s. If s has holes, it is
+// enough that the other is level with it.
 func (s *Survivor) Lacks(other *Survivor) (groups []uint32, err error) {
-	if other.ID != s.ID || other.Cluster != s.Cluster || len(other.Groups) != len(s.Groups) {
-		return nil, fmt.Errorf("%s belongs to another cluster, or knows different members or groups: %s", other.Broker, other.Cluster)
+	if other.ID != s.ID || (s.ID == 0 && other.Cluster != s.Cluster) { // A cluster gets its id with its first member list.
+		return nil, fmt.Errorf("%s belongs to another cluster: %s", other.Broker, other.Cluster)
 	}
-	for i, g := range s.Groups {
-		o := other.Groups[i]
-		if (entry.Position{Term: g.Term, Index: g.Index}).Compare(entry.Position{Term: o.Term, Index: o.Index}) < 0 {
-			groups = append(groups, g.ID)
+	if err := other.checkWhole(); err != nil {
+		return nil, err
+	}
+	for _, theirs := range other.Groups {
+		order := s.Group(theirs.ID).end().Compare(theirs.end())
+		if order < 0 || (order == 0 && theirs.Has && s.HasHoles && !other.HasHoles) {
+			groups = append(groups, theirs.ID)
 		}
 	}
 	return slices.Clip(groups), nil
 }
+
+// Group returns the survivor's replica of a group, which it may never have heard of.
+func (s *Survivor) Group(id uint32) Group {
+	if int(id) < len(s.Groups) {
+		return s.Groups[id]
+	}
+	return Group{ID: id}
+}
+
+func (g Group) end() entry.Position { return entry.Position{Term: g.Term, Index: g.Index} }
 
 // checkRole returns an error if the data belong to a standby that has a cut. Begin would replay each log to its
 // end. But a standby gets each log at a different pace, so only the removals up to its cut are safe.

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/mqtt"
 )
@@ -82,13 +83,15 @@ func DescribeWill(s *mqttstate.Session) *apitypes.MQTTMessage {
 }
 
 // DescribeRetained returns a retained message: either whole, or shortened for a list.
-func DescribeRetained(r *mqttstate.Retained, whole bool) apitypes.MQTTMessage {
+func DescribeRetained(r *mqttstate.Retained, whole bool, clock *clustertime.Clock) apitypes.MQTTMessage {
 	m := parseMessage(r.Message)
 	if m == nil {
 		return apitypes.MQTTMessage{Topic: r.Topic()}
 	}
 	d := m.describe(whole)
-	d.Expires = r.Expires
+	if r.Expires != 0 {
+		d.Expires = r.Expires + clock.Lag().Milliseconds()
+	}
 	return d
 }
 

@@ -202,6 +202,7 @@ func (h *hub) Take(d *messaging.Delivery) {
 		return
 	}
 	m := messageOf(d, h.form)
+	m.trustQueue(d, h.server.Clock)
 	h.offer(m)
 	h.passed += outgoingSize + len(m.payload)
 	if h.passed >= messaging.MaxWrite {

@@ -89,7 +89,7 @@ func (s *Server) setForm(ctx context.Context) error {
 func (s *Server) changeForm(ctx context.Context, form mqttstate.KeyForm) error {
 	ctx, cancel := s.CallContext(ctx)
 	defer cancel()
-	keys := topology.TopicKeys{Form: form, Exchange: s.Exchange, Changed: time.Now().UnixMilli()}
+	keys := topology.TopicKeys{Form: form, Exchange: s.Exchange, Changed: s.Clock.Now().UnixMilli()}
 	results, err := s.Store.Change(ctx, topology.AppendSetTopicKeys(nil, keys))
 	if err != nil || len(results) == 0 {
 		return mqtt.Errorf(mqtt.Unavailable, "the cluster has not stored this broker's settings for topics yet")
@@ -115,7 +115,7 @@ func (c *connection) checkForm() *mqtt.Error {
 // mayQueueOtherForms reports whether a session's queue can still have messages from before a change of the form. A
 // client may stay away for MaxExpiry, and then needs drainTime. k.Changed is 0 if the form has never changed.
 func (s *Server) mayQueueOtherForms(k topology.TopicKeys) bool {
-	return k.Changed != 0 && time.Since(time.UnixMilli(k.Changed)) < time.Duration(s.MaxExpiry)*time.Second+drainTime
+	return k.Changed != 0 && s.Clock.Now().Sub(time.UnixMilli(k.Changed)) < time.Duration(s.MaxExpiry)*time.Second+drainTime
 }
 
 // keyInCurrentForm returns a delivery's routing key in the connection's form. A message that was queued before a

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
@@ -35,7 +36,7 @@ type message struct {
 	properties     mqtt.Properties // the properties of MQTT 5 that subscribers get unchanged, such as the content type
 	uid            uint64          // a random id at QoS 2, by which a repeat is recognized; otherwise 0, but see publication.retain
 	origin         uint64          // the hash of the publisher's client id, or 0; the option No Local compares it
-	born           int64           // when the lifetime began, in Unix milliseconds; valid only if expires is set
+	born           int64           // when the lifetime began, in milliseconds of the cluster's time; valid only if expires is set
 	lifetime       uint32          // in seconds; valid only if expires is set
 	qos            byte
 	retain         bool
@@ -45,9 +46,22 @@ type message struct {
 }
 
 // remaining returns the seconds that are left of the message's life. REQUIRES: m.expires.
-func (m *message) remaining() (seconds uint32, alive bool) {
-	waited := max(time.Now().UnixMilli()-m.born, 0)
+func (m *message) remaining(now time.Time) (seconds uint32, alive bool) {
+	waited := max(now.UnixMilli()-m.born, 0)
 	return m.lifetime - uint32(min(waited/1000, int64(m.lifetime))), waited <= int64(m.lifetime)*1000
+}
+
+// trustQueue gives a message one more second if its queue has just delivered it, although it seems to have expired.
+// The queue knows better, because born may be the time of another cluster, or the wall clock of release 0.7.0.
+func (m *message) trustQueue(d *messaging.Delivery, clock *clustertime.Clock) {
+	if !m.expires {
+		return
+	}
+	_, queueKnowsExpiry := d.Properties.Text(amqp.FlagExpiration)
+	now := clock.Now()
+	if _, alive := m.remaining(now); !alive && queueKnowsExpiry {
+		m.born = now.UnixMilli() + 1000 - 1000*int64(m.lifetime)
+	}
 }
 
 func (m *message) appendEnvelope(dst []byte) []byte {

@@ -69,7 +69,7 @@ func (o *outgoing) addSubscription(s *subscription) {
 // dropReason reports whether the client must not get a message, and why.
 func (s *sender) dropReason(o *outgoing) (reason figures.MQTTDrop, drops bool) {
 	if o.expires && !o.dup { // A redelivery doesn't expire, because its first delivery may have begun.
-		if _, alive := o.remaining(); !alive {
+		if _, alive := o.remaining(s.conn.server.Clock.Now()); !alive {
 			return figures.MQTTExpired, true
 		}
 	}
@@ -102,7 +102,7 @@ func (s *sender) packetOf(o *outgoing) mqtt.Publish {
 	}
 	p.Properties = slices.Clip(o.properties) // Clients share these bytes. After Clip, an append copies them.
 	if o.expires {
-		seconds, _ := o.remaining()
+		seconds, _ := o.remaining(s.conn.server.Clock.Now())
 		p.Properties = p.Properties.WithNumber(mqtt.MessageExpiry, seconds)
 	}
 	for _, id := range o.ids {

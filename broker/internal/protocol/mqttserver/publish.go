@@ -2,7 +2,6 @@ package mqttserver
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -181,7 +180,7 @@ func (c *connection) messageFrom(p *mqtt.Publish) message {
 		m.origin = c.origin
 	}
 	if v, found := p.Properties.Get(mqtt.MessageExpiry); found {
-		m.expires, m.lifetime, m.born = true, v.Number, time.Now().UnixMilli()
+		m.expires, m.lifetime, m.born = true, v.Number, c.server.Clock.Now().UnixMilli()
 	}
 	if m.qos == 2 {
 		m.uid = base.RandomID()

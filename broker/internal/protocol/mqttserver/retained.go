@@ -65,6 +65,7 @@ func copiesFor(s *subscription, retained iter.Seq[*mqttstate.Retained]) iter.Seq
 			// The session's queue may deliver the same message too. If the retained copy kept its uid, the sender
 			// would take the queue's copy for a redelivery, and drop it.
 			m.uid = 0
+			m.born = r.Expires - 1000*int64(m.lifetime) // A restore converts only r.Expires to this cluster's time.
 			o, wanted := outgoingFor(m, matched)
 			o.isFromRetained = true
 			o.retain = true

@@ -99,6 +99,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 		d.RoutingKey = s.conn.keyInCurrentForm(d)
 	}
 	m := queuedMessageOf(d, s.conn.form)
+	m.trustQueue(d, s.conn.server.Clock)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	matched := s.appendMatched(make([]*subscription, 0, 4), ch, d)

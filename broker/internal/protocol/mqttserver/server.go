@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
@@ -41,6 +42,8 @@ type Config struct {
 	// Pause counts how often this process was frozen. A connection may lose its session unnoticed in such a time. It
 	// may be nil.
 	Pause *pause.Detector
+	// Clock gives the time of all expiries and of the wills' delays. It may be nil.
+	Clock *clustertime.Clock
 	// SubscriberLimit is a fixed limit on the bytes that wait for a clean session. There is none unless it is positive.
 	SubscriberLimit int64
 }

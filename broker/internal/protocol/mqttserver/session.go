@@ -203,7 +203,7 @@ func (c *connection) lastChange(stored *mqttstate.Session) *mqttstate.Change {
 	}
 	change.Parts = mqttstate.HolderPart | mqttstate.DeparturePart
 	// The random holder id belongs to no connection, so the topology refuses a late change of this connection.
-	change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: time.Now().UnixMilli()}
+	change.Holder = mqttstate.Holder{ID: base.RandomID(), Expiry: c.expiry, Left: c.server.Clock.Now().UnixMilli()}
 	change.Departure = c.departure()
 	// PUBCOMP ends a flight without a save. So save the flights now, or the next connection would resume finished ones.
 	//

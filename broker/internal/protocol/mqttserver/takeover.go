@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
@@ -65,7 +64,7 @@ func (c *connection) planTakeover(old predecessor, mine mqttstate.Session, clean
 	}
 	mine.Holder = mqttstate.Holder{ID: c.holder, Broker: c.server.Broker, Expiry: c.expiry}
 
-	now := time.Now().UnixMilli()
+	now := c.server.Clock.Now().UnixMilli()
 	hasExpired := old.ID != 0 && mqttsessions.EndOf(&old.Session, now) <= now
 	delayIsOver := mqttsessions.WillTimeOf(&old.Session, now) <= now
 	mayHaveQueues := len(old.own) > 0 || old.Expiry > 0 // A persistent session can declare one until it is replaced.

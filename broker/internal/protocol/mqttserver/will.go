@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/mqttsessions"
@@ -76,7 +75,7 @@ func (s *Server) parseWill(vhost string, held *mqttstate.Session) *will {
 	}
 	w.vhost = vhost
 	w.form = s.topicKeys().Form
-	w.born = time.Now().UnixMilli() // The message's expiry counts from now, and not from CONNECT.
+	w.born = s.Clock.Now().UnixMilli() // The message's expiry counts from now, and not from CONNECT.
 	w.key = w.form.AppendKey(nil, w.topic)
 	return w
 }

@@ -10,7 +10,7 @@ import (
 // LostTime is how long a broker may be unreachable before its clients count as disconnected.
 const LostTime = 10 * time.Second
 
-// All other times of this file are in Unix milliseconds. A connection that still lasts counts as ending now.
+// All other times of this file are the cluster's, in milliseconds. A connection that still lasts counts as ending now.
 
 // EndOf returns when a session ends.
 func EndOf(s *mqttstate.Session, now int64) int64 {
@@ -30,5 +30,5 @@ func leftAt(s *mqttstate.Session, now int64) int64 {
 	if s.Left == 0 {
 		return now
 	}
-	return min(s.Left, now) // Another broker's clock may be ahead.
+	return min(s.Left, now) // Another broker's time may be a little ahead.
 }

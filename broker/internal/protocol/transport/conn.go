@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
-	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login"
@@ -72,11 +70,12 @@ func endpointOf(web *protocolconf.Web) websocket.Endpoint {
 
 // pageOf describes the web page that has sent the headers of a handshake.
 func pageOf(header http.Header, web *protocolconf.Web) login.Page {
-	origin := header.Get("Origin")
-	page, err := url.Parse(origin)
-	broker := url.URL{Host: header.Get("Host")}
-	isSameHost := err == nil && page.Host != "" && strings.EqualFold(page.Hostname(), broker.Hostname())
-	return login.Page{Origin: origin, IsTrusted: isSameHost || endpointOf(web).Lists(origin)}
+	origin, host := header.Get("Origin"), header.Get("Host")
+	return login.Page{
+		Origin:     origin,
+		IsTrusted:  login.IsOwnPage(origin, host) || endpointOf(web).Lists(origin),
+		IsIndirect: login.IsIndirect(&http.Request{Host: host, Header: header}),
+	}
 }
 
 // IsWeb reports whether the client speaks WebSocket. Safe from any goroutine.

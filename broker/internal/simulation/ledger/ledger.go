@@ -10,6 +10,7 @@
 //     Any other ack is stored after a second without trouble, unless an end has met it: see connection.go.
 //   - Without the flag, one publisher's promised messages reach a consumer in order.
 //   - All readers of a stream see the same message at an offset, and skip none.
+//   - No TTL, delay or retention ends before its time: see deadline.go.
 //
 // Each exception is a row of that page: see package losses. Ledger.Shares says how often a run has needed it.
 //
@@ -44,6 +45,7 @@ type Ledger struct {
 	messages  []*Message
 	consumers []*Consumer
 	readers   []*Reader
+	deadlines []*Deadline
 	streams   map[*Queue]map[uint64]*Message // each stream's messages, by offset
 	pauses    map[string][]period            // by broker
 	absences  map[string][]period            // by broker: when a leader may give it up

@@ -59,7 +59,7 @@ func retainBySize(v *visit) {
 	// Two chunks fill a segment, and the limit has room for one closed segment beside the open one.
 	body := strings.Repeat("x", 300)
 	c.publish(1, strings.Repeat(body+" ", 5))
-	// A leader with another wall clock closes the segment early.
+	// A step of the date closes the segment early.
 	c.excuse(!bytes.Equal(c.call(proto.OK, proto.Stats, v.stream), statistics(2, 4)))
 	c.expectStatistics(2, 4)
 	// A copy may lag, and still have the removed chunks.
@@ -82,7 +82,7 @@ func retainByAge(v *visit) {
 	}
 	c.expectStatistics(noChunk, noChunk)
 	age := time.Since(began)
-	c.excuse(age < time.Second) // A restart after a step of the wall clock ends the retention early.
+	c.excuse(age < time.Second) // Most wall clocks may have stepped while all brokers were down.
 	c.check(age >= time.Second, "a message was removed after %v, want after 1s", age)
 }
 

@@ -18,8 +18,9 @@ const (
 	busyStep = 500 * time.Microsecond
 	// idleStep is the longest turn. Turns grow to it while nothing is in flight.
 	idleStep = 4 * time.Millisecond
-	// hungSeconds is how long a turn may take in real time.
-	hungSeconds = 20
+	// hungSeconds is how long a turn may take in real time. Beside a compiler, the gate leaves a run
+	// only a fiftieth of a core.
+	hungSeconds = 90
 )
 
 // OutsideHost is the host of the process that Run starts.

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -107,7 +108,8 @@ type localBacklog struct {
 	next    queue.Backlogged // the next message; valid only if b.more is true
 	more    bool
 	index   uint64 // index of the log entry in b.payload
-	payload []byte
+	payload []byte // nil if its read has failed
+	damaged uint64 // index of the last entry that could not be mended
 	message backupfile.Message
 	keys    queue.SeenKeys
 	encoded []byte
@@ -132,7 +134,7 @@ func (b *localBacklog) completeAt(ctx context.Context, index uint64) error {
 	if err := b.Capture.Complete(ctx); err != nil {
 		return fmt.Errorf("group %d: %w", b.id, err)
 	}
-	b.taken = time.Now()
+	b.taken = b.group.Replica.Clock.Date()
 	b.streams.Left = b.Streams()
 	b.more = b.Capture.Next(&b.next)
 	return nil
@@ -160,7 +162,11 @@ func (b *localBacklog) Next() ([]byte, error) {
 		if err := b.take(); err != nil {
 			return nil, err
 		}
-		b.encoded = backupfile.AppendMessage(b.encoded, &b.message)
+		if b.message.Content == nil {
+			b.encoded = backupfile.AppendLeftOut(b.encoded, b.message.Copies)
+		} else {
+			b.encoded = backupfile.AppendMessage(b.encoded, &b.message)
+		}
 	}
 	for !b.more && len(b.encoded) < backlogBytes && b.NextKeys(&b.keys) {
 		b.encoded = backupfile.AppendKeys(b.encoded, b.keys.Append(nil))
@@ -172,15 +178,14 @@ func (b *localBacklog) Next() ([]byte, error) {
 }
 
 // take reads the next message, and records every queue that holds this message. Annotations become part
-// of the content, so copies with other annotations are messages of their own.
+// of the content, so copies with other annotations are messages of their own. A damaged message has no content.
 func (b *localBacklog) take() error {
 	ref, annotations := b.next.Ref, b.next.Annotations
-	content, err := b.content(ref)
-	if err == nil && annotations != "" {
+	content, err := b.soundContent(ref)
+	if content != nil && annotations != "" {
 		content, err = Annotated(content, annotations)
 	}
 	if err != nil {
-		b.source.ReadFailed(err)
 		return fmt.Errorf("group %d: %w", b.id, err)
 	}
 	b.message.Content, b.message.Copies = content, b.message.Copies[:0]
@@ -217,17 +222,33 @@ func CopyOf(m *queue.Backlogged, taken time.Time) backupfile.Copy {
 	return c
 }
 
+// soundContent is like content, but has a damaged entry mended. If that fails, it returns neither content nor error.
+func (b *localBacklog) soundContent(ref entry.Ref) ([]byte, error) {
+	if ref.Index == b.damaged {
+		return nil, nil
+	}
+	content, err := b.content(ref)
+	if !errors.Is(err, log.ErrDamaged) {
+		return content, err
+	}
+	if b.source.mended(b.source.Context, b.id, ref.Index, err) != nil {
+		b.damaged = ref.Index
+		return nil, b.source.Context.Err()
+	}
+	return b.content(ref)
+}
+
 // content returns a message's content. It reads whole entries while the messages come in log order.
 func (b *localBacklog) content(ref entry.Ref) ([]byte, error) {
 	if ref.Index < b.index {
 		return b.ReadPart(ref)
 	}
-	if ref.Index > b.index {
+	if ref.Index > b.index || b.payload == nil {
 		payload, err := b.Read(ref.Index)
+		b.index, b.payload = ref.Index, payload
 		if err != nil {
 			return nil, err
 		}
-		b.index, b.payload = ref.Index, payload
 	}
 	return ref.In(b.payload)
 }

@@ -78,7 +78,7 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 	return s.sendPieces(to, m, chunks.Run{Place: r.At.Place, Data: found.Data})
 }
 
-// GapError is a reader's error at messages that no running replica has, or that a restored backup lacked.
+// GapError is a reader's error at messages that no running replica has.
 type GapError struct {
 	Next uint64 // the offset after these messages
 }

@@ -56,7 +56,7 @@ func noGroup(g entry.GroupID) error { return fmt.Errorf("no group %d on this bro
 
 // Content returns a message's content, which is valid until the next call.
 //
-// Errors: entry.ErrContent; log.ErrNotFound if the message's queue was deleted meanwhile; other
+// Errors: entry.ErrContent; log.ErrNotFound if the message has left its queue, also as damaged; other
 // errors of the log; gateway.ErrBodyUnavailable if the local replica lags, or no broker with the body is reachable.
 func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) {
 	encoded, err := r.readEncoded(g, ref)
@@ -116,9 +116,22 @@ func (r *Reader) Release() {
 	}
 }
 
-// readLocal reads a message from this broker's replica of the group. Without delays it prefers whole
-// entries: a requeue or a second queue also steps backwards, but the next messages are neighbours.
+// readLocal reads a message from this broker's replica of the group, and has a damaged entry mended.
 func (r *Reader) readLocal(g entry.GroupID, ref entry.Ref) ([]byte, error) {
+	b, err := r.readStored(g, ref)
+	if !errors.Is(err, log.ErrDamaged) {
+		return b, err
+	}
+	r.slot.ReleaseDuring(func() { err = r.source.mended(r.context, g, ref.Index, err) })
+	if err != nil {
+		return nil, err
+	}
+	return r.readStored(g, ref)
+}
+
+// readStored reads a message as this broker's replica has it. Without delays it prefers whole
+// entries: a requeue or a second queue also steps backwards, but the next messages are neighbours.
+func (r *Reader) readStored(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	scattered := r.order.isScattered(g, ref.Index)
 	if r.index != ref.Index || r.group != g {
 		group := r.source.Groups.Get(g)
@@ -140,9 +153,6 @@ func (r *Reader) readPart(group *queuegroup.Group, ref entry.Ref) (part []byte, 
 	r.index, r.payload = 0, nil // The payload may lie in the buffer.
 	r.takeBuffer(ref)
 	r.slot.ReleaseDuring(func() { part, r.buffer, err = group.Replica.Bodies.ReadPart(ref, r.buffer) })
-	if err != nil {
-		r.source.ReadFailed(err)
-	}
 	return part, err
 }
 
@@ -179,7 +189,6 @@ func (r *Reader) load(g entry.GroupID, ref entry.Ref) error {
 		var err error
 		r.slot.ReleaseDuring(func() { payload, err = r.readEntry(group, ref) })
 		if err != nil {
-			r.source.ReadFailed(err)
 			return err
 		}
 	}

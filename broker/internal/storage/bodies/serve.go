@@ -11,12 +11,14 @@ const (
 	pieceBytes = 512 << 10
 )
 
-// Serve answers another broker's request to fetch message bodies or chunks. A separate goroutine reads the
+// Serve answers another broker's request to fetch message bodies, chunks or an entry. A separate goroutine reads the
 // disk and waits until the lane can accept the data.
 func (s *Source) Serve(to string, m *gateway.Message) {
 	s.Spawn(func() {
 		var err error
-		if probe, isProbe := m.ProbeRequest(); isProbe {
+		if wanted, isEntry := m.EntryRequest(); isEntry {
+			err = s.sendEntry(to, m, wanted)
+		} else if probe, isProbe := m.ProbeRequest(); isProbe {
 			err = s.sendFinding(to, m, probe)
 		} else if request, ofStream := m.ChunkRequest(); ofStream {
 			err = s.sendRun(to, m, request)

@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 // Source supplies a broker's readers with bodies, from local replicas of groups and from other
@@ -23,6 +24,9 @@ type Source struct {
 		served map[servedKey]*served
 	}
 	shared sharedEntries
+	// MendWith sets these two. They are nil for a broker without a log.
+	log  *log.Log
+	mend func(ctx context.Context, g entry.GroupID, index uint64) error
 }
 
 // Config holds a Source's dependencies.

@@ -91,11 +91,15 @@ func (r *StreamReader) Await(ctx context.Context) error {
 }
 
 // Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
-// for a publish, or if another broker has failed to answer. The chunk of a jump comes alone.
+// for a publish, or if another broker has failed to answer. Some of the chunks may be those of a jump.
 //
-// Errors: *streamfiles.Damage or *GapError, if no replica that can be reached has the next chunk.
+// Errors: *streamfiles.Damage or *GapError, if only a replica that can't be reached may have the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
 	run, err := r.read(ctx, buffer)
+	for err == nil && isRestoredGap(run.Data) {
+		r.Rewind(chunks.Chunk(run.Data).Next())
+		run, err = r.read(ctx, buffer)
+	}
 	r.end = run.End
 	if err != nil {
 		return nil, err
@@ -106,13 +110,25 @@ func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) 
 		}
 		return nil, nil
 	}
-	if first := chunks.Chunk(run.Data); first.IsLost() && !first.IsJump() {
-		return nil, &GapError{first.Next()}
-	}
-	run.Data = firstPart(run.Data)
+	run.Data = beforeRestoredGap(run.Data)
 	r.query.Offset, r.query.Hint = run.Tail()
 	r.query.Time = 0
 	return run.Data, nil
+}
+
+// isRestoredGap reports whether a run begins with a chunk that stands for messages which a restored backup lacked.
+func isRestoredGap(run []byte) bool {
+	return len(run) > 0 && chunks.Chunk(run).IsLost() && !chunks.Chunk(run).IsJump()
+}
+
+// beforeRestoredGap returns the chunks that precede the first such chunk. It includes those of jumps, because a jump may
+// have thousands, and each read verifies a whole run.
+func beforeRestoredGap(run []byte) []byte {
+	rest := run
+	for len(rest) > 0 && !isRestoredGap(rest) {
+		_, rest = chunks.Split(rest)
+	}
+	return run[:len(run)-len(rest)]
 }
 
 func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, error) {
@@ -133,7 +149,7 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 		return run, nil
 	}
 	_ = files.Repair(ctx, damage) // It can rebuild an index alone. The next read reports what is left.
-	if run, err = files.Read(r.query, buffer); errors.Is(err, streamfiles.ErrClosed) {
+	if run, err = files.ReadBeyondLoss(ctx, r.query, buffer); errors.Is(err, streamfiles.ErrClosed) {
 		return run, nil
 	}
 	return run, err
@@ -241,7 +257,7 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 		}
 		defer s.endServing()
 	}
-	run, err := files.Read(request.Query, nil)
+	run, err := files.ReadBeyondLoss(s.Context, request.Query, nil)
 	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
 		files.RepairSoon(damage)
 		if gap, known := files.GapOf(damage); known {

@@ -17,6 +17,7 @@ type StreamParts struct {
 	Left  []queue.BackloggedStream // First advances
 
 	run    chunks.Run // the last chunks that were read
+	rest   []byte     // the end of that run, which is in no part yet
 	newest int64      // the latest time of the chunks of the first stream so far
 }
 
@@ -26,21 +27,27 @@ func (b *StreamParts) Next(ctx context.Context) (_ *chunks.Part, err error) {
 	s := &b.Left[0]
 	part := chunks.Part{Queue: s.Last.Queue}
 	if s.First < s.Last.Next {
-		if b.run, err = b.readStream(ctx, chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes, Retained: true}, s.Last.Next); err != nil {
-			return nil, err
+		if len(b.rest) == 0 {
+			query := chunks.Query{Queue: part.Queue, Offset: s.First, MaxBytes: runBytes, Retained: true}
+			if b.run, err = b.readStream(ctx, query, s.Last.Next); err != nil {
+				return nil, err
+			}
+			b.rest = b.run.Data
 		}
-		b.run.Data = firstPart(b.run.Data)
+		data := firstPart(b.rest)
+		b.rest = b.rest[len(data):]
 		// Chunks from after the capture stay out, because the producers' highest ids don't cover them.
-		for rest := b.run.Data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
+		for rest := data; len(rest) > 0 && chunks.Chunk(rest).First() < s.Last.Next; {
 			s.First = chunks.Chunk(rest).Next()
 			b.newest = max(b.newest, chunks.Chunk(rest).Time()) // In a backup, times never fall.
 			chunks.Chunk(rest).SetTime(b.newest)
 			_, rest = chunks.Split(rest)
-			part.First, part.Chunks = chunks.Chunk(b.run.Data).First(), b.run.Data[:len(b.run.Data)-len(rest)]
+			part.First, part.Chunks = chunks.Chunk(data).First(), data[:len(data)-len(rest)]
 		}
 	}
 	if part.Chunks == nil {
-		part, b.Left, b.run, b.newest = s.Last, b.Left[1:], chunks.Run{}, 0
+		part = s.Last
+		*b = StreamParts{Files: b.Files, Left: b.Left[1:]}
 	}
 	return &part, nil
 }

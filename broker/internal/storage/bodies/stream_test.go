@@ -2,6 +2,7 @@ package bodies
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -35,5 +36,13 @@ func TestAStoppingBrokerFetchesNoMoreChunks(t *testing.T) {
 			t.Fatalf("got %v after %d requests, want an error, and only the request before the stop", err, peer.asked)
 		}
 		stop()
+	}
+}
+
+func TestOneReadPassesAllChunksOfAJumpButNoGap(t *testing.T) {
+	jump := slices.Concat(chunks.Jump(0, 10, 1), chunks.Jump(10, 10, 1), chunks.Jump(20, 10, 1))
+	run := slices.Concat(jump, chunks.Lost(30, 5, 1), chunks.Jump(35, 10, 1))
+	if got := beforeRestoredGap(run); len(got) != len(jump) {
+		t.Errorf("a read returns %d bytes, want the %d of the jump's three chunks", len(got), len(jump))
 	}
 }

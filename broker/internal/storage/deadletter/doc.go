@@ -26,7 +26,7 @@
 // A queue that ends with its connection leaves the topology while its jobs may be unfinished. Its group
 // keeps the queue and its last record until those jobs are done: see Source.LastRecord.
 //
-// As in RabbitMQ, a message is dropped if it has no route or its dead-letter exchange is missing.
+// As in RabbitMQ, a message is dropped if it has no route or its dead-letter exchange is missing, unless it is kept already.
 // The worker reports each message to its group as delivered or as discarded, with the cause (fates.go).
 //
 // The worker settles only the messages that all their targets have taken, and the job ends all the same. The group's

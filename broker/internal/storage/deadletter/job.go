@@ -59,6 +59,8 @@ type Message struct {
 	// Death and Settled are the arguments of queue.AppendDeadLetter.
 	Death   queue.Death
 	Settled uint64
+	// IsKept says that an earlier attempt has left the message in its queue.
+	IsKept bool
 	// Annotations become part of the dead letter.
 	Annotations entry.Annotations
 }

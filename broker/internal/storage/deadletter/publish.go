@@ -35,7 +35,8 @@ type deadLetters struct {
 	size                      int // approximate bytes of all ops, and of the references that the queues will keep
 	fates                     fates
 	traced                    []tracedDeath
-	passed                    []string // see topology.Message.Passed; for the current message
+	entrants                  []topology.Entrant // the dead letters that go to a history
+	passed                    []string           // see topology.Message.Passed; for the current message
 }
 
 // groupOps are the ops for one group.
@@ -67,9 +68,7 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	j := d.job
 	exchange, key, keyed, ok := queueargs.DeadLetterExchange(j.record)
 	if !ok {
-		w.traceWithoutExchange(d, in, m.ID)
-		d.fates.fail(figures.NoDeadLetterExchange, false)
-		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
+		w.addWithoutExchange(d, in, m)
 		return nil, nil
 	}
 	content, err := in.content()
@@ -86,11 +85,12 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	died.applyTo(&p, keyed)
 	fresh := w.isFresh(j) // Check before the lookup, as in findQueue.
 	d.passed = nil
-	queues, ifNone, registered := w.route(j, exchange, bcc, topology.Message{
+	routed := topology.Message{
 		Key: []byte(keys[0]), More: keys[1:], Headers: func() amqp.Table { return p.Headers }, Properties: content.Properties,
 		Chance: uint64(j.Queue) + uint64(m.ID), // A new leader that repeats the dead letter must choose the same queue.
 		Passed: &d.passed,
-	})
+	}
+	queues, ifNone, registered := w.route(j, exchange, bcc, routed)
 	if !registered {
 		if blocked, err := w.checkRecord(ctx, j, fresh); blocked != nil || err != nil {
 			return blocked, err
@@ -117,12 +117,15 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	if err := w.address(d, queues); err != nil {
 		return nil, err
 	}
-	keeps := d.strategy.keeps(queues)
+	keeps := d.strategy.keeps(queues) || (len(queues) == 0 && d.strategy.keepsWithoutTarget(j.record, m))
 	if w.config.Tap.IsOn() {
 		w.trace(d, m.ID, &content, tracedRoute{exchange, keys[0], d.passed, queues, ifNone, keeps})
 	}
 	if len(queues) > 0 {
 		content.Properties, content.BCC = properties, bcc
+		if slices.ContainsFunc(queues, (*topology.Queue).IsHistory) {
+			d.entrants = append(d.entrants, newEntrant(j, exchange, keys, &content, routed.Chance, queues))
+		}
 		d.append(m, keeps, d.strategy.ruleFor(queues, d.formatLevel), exchange, keys[0], content.Field(), content.Body)
 	} else if !wasServed(j, bcc) {
 		d.fates.fail(ifNone, keeps)
@@ -130,6 +133,16 @@ func (w *Worker) add(ctx context.Context, d *deadLetters, in *batch, m *Message)
 	d.planSettle(m.ID, queues, keeps)
 	d.size += 16
 	return nil, nil
+}
+
+// addWithoutExchange is like add, for a queue that has lost its dead-letter exchange since the message died.
+func (w *Worker) addWithoutExchange(d *deadLetters, in *batch, m *Message) {
+	keeps := d.strategy.keepsWithoutTarget(d.job.record, m)
+	d.fates.fail(figures.NoDeadLetterExchange, keeps)
+	if !keeps {
+		w.traceWithoutExchange(d, in, m.ID)
+		d.settleAtOnce = entry.AppendID(d.settleAtOnce, m.ID)
+	}
 }
 
 // wasServed reports whether a due message has reached other queues at its publish. It is not lost if it reaches no more.
@@ -169,7 +182,8 @@ func (w *Worker) admits(ctx context.Context, j *Job, m *Message, queues []*topol
 func (d *deadLetters) planSettle(id entry.MessageID, queues []*topology.Queue, keeps bool) {
 	switch {
 	case keeps: // The targets' answers decide.
-	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != d.job.Source.ID() }):
+	case slices.ContainsFunc(queues, func(q *topology.Queue) bool { return q.Group != d.job.Source.ID() }),
+		slices.ContainsFunc(queues, (*topology.Queue).IsHistory):
 		d.settleAfter = entry.AppendID(d.settleAfter, id)
 	default:
 		d.settleAtOnce = entry.AppendID(d.settleAtOnce, id)
@@ -244,17 +258,22 @@ func (w *Worker) fullWindow(in *batch, queues []*topology.Queue) *blocker {
 func (w *Worker) route(j *Job, exchange string, bcc entry.Keys, m topology.Message) (queues []*topology.Queue, ifNone figures.Discard, registered bool) {
 	var err error
 	w.config.View(func(s *topology.State) {
-		if j.record.IsDelayQueue() {
-			queues, err = topology.RouteDue(s, j.record.Vhost, exchange, m, bcc.Served())
-		} else {
-			queues, _, err = s.RouteMessage(j.record.Vhost, []byte(exchange), m, nil)
-		}
+		queues, err = routeFrom(s, j.record, exchange, bcc, m)
 		registered = s.QueueByID(j.Queue) != nil
 	})
 	if err != nil {
 		return nil, figures.NoSuchExchange, registered
 	}
 	return queues, figures.NoRoute, registered
+}
+
+// routeFrom returns the target queues of a message that has died in the given queue.
+func routeFrom(s *topology.State, source *topology.Queue, exchange string, bcc entry.Keys, m topology.Message) ([]*topology.Queue, error) {
+	if source.IsDelayQueue() {
+		return topology.RouteDue(s, source.Vhost, exchange, m, bcc.Served())
+	}
+	queues, _, err := s.RouteMessage(source.Vhost, []byte(exchange), m, nil)
+	return queues, err
 }
 
 // submit sends dead letters to their groups; d must not change afterwards. The submissions have no
@@ -283,8 +302,11 @@ func (w *Worker) submit(d *deadLetters) {
 			w.closeOne(j)
 			return
 		}
-		ops := queue.AppendSettle(raftgroup.TakeOps(), j.Queue, d.settleAfter)
-		w.send(w.config.Gateway(j.Source.ID()), ops, 0, func(raftgroup.Outcome) { w.closeOne(j) })
+		if len(d.entrants) > 0 {
+			w.settleAfterCopies(d)
+		} else {
+			w.settle(d)
+		}
 	})
 	for _, to := range d.groups {
 		w.send(to.gateway, to.ops, to.copies, func(o raftgroup.Outcome) {
@@ -296,6 +318,13 @@ func (w *Worker) submit(d *deadLetters) {
 			committed.Done()
 		})
 	}
+}
+
+// settle removes the messages in d.settleAfter from their queue.
+func (w *Worker) settle(d *deadLetters) {
+	j := d.job
+	ops := queue.AppendSettle(raftgroup.TakeOps(), j.Queue, d.settleAfter)
+	w.send(w.config.Gateway(j.Source.ID()), ops, 0, func(raftgroup.Outcome) { w.closeOne(j) })
 }
 
 // count tells the source what has become of the messages. REQUIRES: all groups have answered.

@@ -50,6 +50,13 @@ func (s strategy) keeps(targets []*topology.Queue) bool {
 	return !passesOn
 }
 
+// keepsWithoutTarget reports whether the source keeps a message although its strategy may not. A kept message had a target,
+// or a strategy that waits for one. An unrelated policy can take either away, so only at-most-once gives the message up.
+// A delay queue is the exception: its message would have ended with the target, had that got it at the publish.
+func (s strategy) keepsWithoutTarget(source *topology.Queue, m *Message) bool {
+	return m.IsKept && s != atMostOnce && !source.IsDelayQueue()
+}
+
 // ruleFor returns the limit rule of a dead letter. Targets without a length limit refuse nothing, so their source
 // needn't wait for them, and one log entry can move the message. But a policy can add a limit while the dead letter is
 // on its way. The rule makes that limit let it in.

@@ -2,6 +2,7 @@ package deadletter
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 const (
@@ -64,8 +66,11 @@ type Config struct {
 	MayLag func() bool
 	// Gateway returns this broker's gateway to a group, or nil.
 	Gateway func(entry.GroupID) *gateway.Client
-	Bodies  bodyReader
-	Room    *room.Gate // may be nil
+	// CopyToMissed gives dead letters that a history has stored to the queues that were bound since their routing. It
+	// must not block. The callback gets an error only if the broker stops.
+	CopyToMissed func(_ []topology.Entrant, done func(error))
+	Bodies       bodyReader
+	Room         *room.Gate // may be nil
 	// Now returns the time to record in x-death. Default: time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -204,6 +209,9 @@ func (w *Worker) handle(ctx context.Context, j *Job) (*blocker, error) {
 			if err != nil {
 				if _, there := j.Source.LastRecord(ctx, j.Queue); !there {
 					return nil, nil
+				}
+				if errors.Is(err, log.ErrNotFound) {
+					continue // The message was purged, or set aside as damaged.
 				}
 				w.config.Logger.Error("a dead message stays in its queue", "queue", j.record.Name, "vhost", j.record.Vhost,
 					"message", uint64(m.ID), "err", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -33,6 +34,8 @@ type Config struct {
 	Remote Remote
 	// Timeout is how long a publish may wait without any result from the leader; 0 means no limit.
 	Timeout time.Duration
+	// Clock gives the date from which a due time counts. It may be nil.
+	Clock *clustertime.Clock
 	// Now and AfterFunc default to those of package time. A simulation supplies its own.
 	Now       func() time.Time
 	AfterFunc func(time.Duration, func())

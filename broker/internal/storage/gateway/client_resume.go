@@ -157,7 +157,7 @@ func (c *Client) resume() {
 	for _, s := range c.mu.submissions.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			c.toLeader(s.message(c.Now))
+			c.toLeader(s.message(c.Clock))
 		}
 	}
 	// Rejections must precede MsgResumed, or their dead letters could be lost. Once the session has resumed, the

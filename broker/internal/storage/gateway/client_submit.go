@@ -56,7 +56,7 @@ func (c *Client) submitLocked(s *Submission) {
 			c.mu.channels.settled(n)
 		}
 	}
-	c.enqueue(s.message(c.Now))
+	c.enqueue(s.message(c.Clock))
 	if !held {
 		c.sendWaiting()
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -25,6 +26,7 @@ func newClientUnderTest(t *testing.T, voters int) *clientUnderTest {
 	u := &clientUnderTest{t: t, clock: time.Unix(1000, 0)}
 	u.Client = NewClient(Config{Group: 1, Session: 7, Voters: voters})
 	u.Now = func() time.Time { return u.clock }
+	u.Clock = clustertime.New(clustertime.Config{Wall: u.Now, Monotonic: u.Now})
 	u.Timeout = time.Minute
 	u.Remote = link(func(m *Message) bool {
 		if m.Kind == MsgSubmit {

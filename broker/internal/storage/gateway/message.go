@@ -94,6 +94,7 @@ const (
 	MsgChanges
 
 	_ // peermsg.SiteQuestion
+	_ // peermsg.ReplicaQuestion
 	msgEnd
 )
 

@@ -14,7 +14,7 @@ import (
 // uses both.
 
 // ErrBodyUnavailable is wrapped by the errors of a read that has waited in vain: this broker's replica of the group
-// lags, or no other replica answers. Nothing is damaged, and another broker may have the body.
+// lags, or no other replica answers. Another broker may have the body.
 var ErrBodyUnavailable = errors.New("broker: the message is not available on this broker")
 
 // NewFetch returns a request for message bodies, addressed to a broker that has a replica of the group.

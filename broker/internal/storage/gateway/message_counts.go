@@ -52,7 +52,7 @@ func (c *QueueCounts) NextOffset() uint64 { return c.FirstOffset + c.Ready + c.S
 // These are the numbers of values in the counts of one queue. Each request says how many values its sender knows,
 // and the reply has no more.
 const (
-	countFields          = 44 // this release
+	countFields          = 45 // this release
 	fieldsWithoutReasons = 20 // release 0.3.0
 	minCountFields       = 13 // release 0.2.0
 )
@@ -79,7 +79,7 @@ func (c *QueueCounts) fields() [countFields]any {
 		// Release 0.7.0:
 		(*uint64)(&c.WaitsFor),
 		// Release 0.8.0:
-		&c.SkippedOffsets,
+		&c.SkippedOffsets, &removed[figures.Damaged],
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
-// This file has the messages with which a replica repairs a damaged stream. A stream's files (segments) hold its
+// This file has the messages with which a replica repairs a damaged stream or entry. A stream's files (segments) hold its
 // messages in chunks. The replica sends the other replicas a probe, which asks what their files hold at the place of
 // the damage. Each answers with a run, which is a series of intact chunks, or with a gap, which is a series of
 // chunks that it lacks too.
@@ -57,4 +57,38 @@ func (m *Message) Gap(from chunks.Edge) (chunks.Gap, bool) {
 	copy(n[:], m.numbers)
 	to := chunks.Edge{Place: chunks.Place{Segment: from.Segment, Slot: n[4], Position: n[5]}, Offset: n[6]}
 	return chunks.Gap{From: from, To: to, Time: int64(n[7])}, to.Slot > from.Slot && to.Position > from.Position && to.Offset > from.Offset
+}
+
+// EntryRequest asks a replica for a whole entry of its log, which the sender's disk has damaged. Position.Term is 0
+// if any committed entry at that index will do. Members is as in a ProbeRequest.
+type EntryRequest struct {
+	entry.Position
+	Members uint64
+}
+
+// NewFetchEntry returns a MsgFetch with flag 3, which brokers understand from format level 8 on. The answer comes from
+// NewEntryPiece.
+func NewFetchEntry(g entry.GroupID, call uint64, r EntryRequest) *Message {
+	return &Message{Kind: MsgFetch, Group: g, Call: call, n: flagBits(false, false, false, true), m: r.Members, numbers: []uint64{r.Term, r.Index}}
+}
+
+// EntryRequest reads what NewFetchEntry has written. It returns false for any other MsgFetch.
+func (m *Message) EntryRequest() (EntryRequest, bool) {
+	var n [2]uint64
+	copy(n[:], m.numbers)
+	return EntryRequest{entry.Position{Term: n[0], Index: n[1]}, m.m}, m.Queue == 0 && m.flag(3)
+}
+
+// NewEntryPiece returns the piece of an answer that carries e.Payload[from:to], and the entry's term and kind.
+func NewEntryPiece(request *Message, e entry.Entry, from, to int) *Message {
+	m := NewPiece(request, from, len(e.Payload), e.Payload[from:to])
+	m.numbers = []uint64{e.Term, uint64(e.Kind)}
+	return m
+}
+
+// Entry rebuilds an entry from any of its pieces, and the joined bytes of all.
+func (m *Message) Entry(index uint64, payload []byte) entry.Entry {
+	var n [2]uint64
+	copy(n[:], m.numbers)
+	return entry.Entry{Term: n[0], Index: index, Kind: uint8(n[1]), Payload: payload}
 }

@@ -138,7 +138,7 @@ func TestMessagesKeepTheirBytes(t *testing.T) {
 			}
 		}
 	}
-	const peerKinds = 12 // Package peermsg records those.
+	const peerKinds = 13 // Package peermsg records those.
 	if len(kinds) != int(msgEnd)-1-peerKinds || len(words) != 2*len(examples) {
 		t.Errorf("%d kinds and %d examples are recorded, want %d and %d", len(kinds), len(words)/2, msgEnd-1-peerKinds, len(examples))
 	}

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -40,9 +39,12 @@ func NewStreamReply(i queue.StreamInfo) *Message {
 		Kind: MsgReply, n: flagBits(i.HasOffset, i.HasSequence, false, i.LacksRoom),
 		numbers: []uint64{i.First, i.Next, i.LastChunk, uint64(i.Newest), i.Bytes, i.Segments, i.Offset, i.Sequence},
 	}
-	// The turn is optional: streamInfo reads a missing one as 0. The first offsets of the jumps follow it.
+	// The turn is optional: streamInfo reads a missing one as 0. The jumps follow it, each as two offsets.
 	if i.Turn > 0 || i.Jumps != "" {
-		m.numbers = slices.AppendSeq(append(m.numbers, i.Turn), i.Jumps.All())
+		m.numbers = append(m.numbers, i.Turn)
+	}
+	for first, next := range i.Jumps.All() {
+		m.numbers = append(m.numbers, first, next)
 	}
 	return m
 }
@@ -60,8 +62,8 @@ func (c *Client) Stream(ctx context.Context, q entry.QueueID, name string) (queu
 func (m *Message) streamInfo() queue.StreamInfo {
 	var n [9]uint64
 	var jumps chunks.Jumps
-	for _, first := range m.numbers[copy(n[:], m.numbers):] {
-		jumps = jumps.With(first)
+	for rest := m.numbers[copy(n[:], m.numbers):]; len(rest) >= 2; rest = rest[2:] {
+		jumps = jumps.With(rest[0], rest[1])
 	}
 	return queue.StreamInfo{
 		First: n[0], Next: n[1], LastChunk: n[2], Newest: int64(n[3]), Bytes: n[4], Segments: n[5],

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -87,12 +88,12 @@ func isWeak(quorum replicate.Quorum, voters int) bool {
 
 // message returns the message that sends a submission now. A transaction, a slow upload or an election may have held
 // the submission up, so the remaining delay of each delayed publish is computed again. REQUIRES: Client.mu held.
-func (s *Submission) message(now func() time.Time) *Message {
+func (s *Submission) message(clock *clustertime.Clock) *Message {
 	if s.Delays {
 		if s.resubmitted {
 			s.Ops = slices.Clone(s.Ops) // A former leader on this broker may still read them.
 		}
-		queue.RenewDelays(s.Ops, now())
+		queue.RenewDelays(s.Ops, clock.Date())
 	}
 	return NewSubmit(s)
 }

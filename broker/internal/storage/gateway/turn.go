@@ -30,7 +30,7 @@ type Turn struct {
 	// Partition is the stream's number, from 1, in its super stream, which is a set of streams that share the load.
 	// It is 0 for any other stream.
 	Partition uint64
-	// Joined is when the consumer began to take turns, in Unix nanoseconds. It orders the consumers in the same way
+	// Joined is when the consumer began to take turns, in the cluster's time. It orders the consumers in the same way
 	// under every leader.
 	Joined uint64
 	Active bool

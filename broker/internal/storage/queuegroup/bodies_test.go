@@ -65,5 +65,6 @@ type fakeMirrors struct {
 }
 
 func (*fakeMirrors) Votes(entry.GroupID, string) bool { return true }
+func (*fakeMirrors) Alone() bool                      { return false }
 func (*fakeMirrors) HasRoom(string, int) bool         { return true }
 func (m *fakeMirrors) TellCommits(string)             { m.told = true }

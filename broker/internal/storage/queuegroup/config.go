@@ -1,8 +1,6 @@
 package queuegroup
 
 import (
-	"time"
-
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
@@ -10,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
@@ -46,9 +45,8 @@ type Config struct {
 	Counters    *counting.Counters
 	// MayHaveClients returns the brokers that may have clients, whether they are reachable or not.
 	MayHaveClients func() []string
-	// Clock is the wall clock. The group uses it to work out how much older its messages became while
-	// no broker was running, and to date the chunks of streams. Default: the loop's clock.
-	Clock func() time.Time
+	// Clock gives the group its time after a start, and dates the chunks of streams. Default: the loop's clock.
+	Clock *clustertime.Clock
 	// MaxPending returns how many bytes the group may use for messages that wait for a retry, and for the keys of
 	// queues that are ordered by key. If it is nil, there is no limit.
 	MaxPending func() int64

@@ -38,16 +38,13 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.Bytes += stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments
 	c.SkippedOffsets = stream.Next - stream.First - stream.Messages()
-	// A mirror has no dispatcher, so it knows none of the figures below this block. It computes DueIn from its wall
-	// clock, which stands in for the group's clock.
-	if cs.replica.Dispatcher == nil {
-		if c.Delayed > 0 {
-			c.DueIn = time.Duration(max(info.NextDue-cs.replica.WallTime().UnixNano(), 0))
-		}
-		return c
-	}
 	if c.Delayed > 0 {
 		c.DueIn = time.Duration(max(info.NextDue-cs.replica.Time(), 0))
+	}
+	c.Oldest = dateOf(c.Oldest, cs.replica.Clock.Lag())
+	// A mirror has no dispatcher, so it knows none of the following figures.
+	if cs.replica.Dispatcher == nil {
+		return c
 	}
 	c.Ready = cs.replica.Dispatcher.Ready(q) + stream.Messages()
 	c.Unacked = cs.replica.Dispatcher.Unacked(q)

@@ -96,3 +96,8 @@ func (g *Group) Streams() *streamfiles.Copy { return g.config.Streams }
 // PendingBytes returns the memory for messages that wait for a retry, and for the keys of queues that are ordered by
 // key. Config.MaxPending limits it. It is 0 at a mirror. Safe from any goroutine.
 func (g *Group) PendingBytes() int64 { return g.memory.pendingBytes.Load() }
+
+// CountSalvaged counts the messages that a salvage has removed. REQUIRES: the loop is not running yet.
+func (g *Group) CountSalvaged(removed []queue.Removed) {
+	g.recorder.Applied(&queue.Effects{Removed: removed})
+}

@@ -100,6 +100,39 @@ func (ms *Moves) HandOver(ctx context.Context, q entry.QueueID, epoch, copying u
 	return op, err
 }
 
+// Backlog returns the messages of a queue that is frozen in the given epoch. Content reads them, until they are removed.
+func (ms *Moves) Backlog(ctx context.Context, q entry.QueueID, epoch uint64) (*queue.Backlog, error) {
+	var snapshot *queue.Snapshot
+	var now int64
+	err := ms.inEpoch(ctx, q, epoch, func(_ queue.Moving, info *queue.Info) error {
+		if !info.Frozen {
+			return ErrOtherEpoch
+		}
+		snapshot, now = ms.replica.State.Snapshot(), ms.replica.Time()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	snapshot.KeepQueues(func(id entry.QueueID) bool { return id == q })
+	return snapshot.Backlog(now, nil), nil
+}
+
+// Content reads a message from this replica.
+func (ms *Moves) Content(ref entry.Ref) (entry.Content, error) {
+	var encoded []byte
+	var err error
+	if payload, isRecent := ms.replica.Bodies.Recent(ref.Index); isRecent {
+		encoded, err = ref.In(payload)
+	} else {
+		encoded, _, err = ms.replica.Bodies.ReadPart(ref, nil)
+	}
+	if err != nil {
+		return entry.Content{}, err
+	}
+	return entry.ParseContent(encoded)
+}
+
 // Opening returns the ops that let this group serve a queue that was handed over to it. They requeue the unacked
 // messages that no gateway has reported. The flag says whether all brokers have reported their consumers.
 func (ms *Moves) Opening(ctx context.Context, q entry.QueueID, epoch uint64, allReported bool) (ops []byte, err error) {

@@ -7,14 +7,18 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/measuring"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // New returns a group whose loop is not running yet. It creates each part after the parts that it calls.
 func New(c Config) *Group {
+	if c.Clock == nil {
+		c.Clock = clustertime.New(clustertime.Config{Wall: c.Loop.Now, Monotonic: c.Loop.Now})
+	}
 	g := &Group{config: c, loop: c.Loop, server: c.Server}
 	g.Replica = &replica.Replica{ID: c.ID, InMemory: c.Node == nil, Loop: c.Loop, Bodies: c.Bodies, Topology: c.Metadata, State: c.State}
-	g.Replica.StartClock(c.Clock)
+	g.Replica.Clock = c.Clock.Group(c.ID)
 	g.addStorageParts(&c)
 	g.addDeliveryParts(&c)
 	g.addDeletionParts(&c)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -30,7 +31,9 @@ type Operator struct {
 // Browse returns up to limit messages of a queue, starting after the given id. It changes nothing. The messages are
 // in the order of their ids if byID is set, and otherwise in the order of delivery.
 func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int, byID bool) (list []queue.Browsed, err error) {
+	lag := o.replica.Clock.Lag()
 	add := func(m queue.Browsed) bool {
+		m.EnqueuedAt = dateOf(m.EnqueuedAt, lag)
 		list = append(list, m)
 		return len(list) < limit
 	}
@@ -45,8 +48,8 @@ func (o *Operator) Browse(ctx context.Context, q entry.QueueID, after entry.Mess
 	return list, err
 }
 
-// BrowseDelayed is like Browse, for the messages that are delayed or wait for a retry. It converts their due times
-// from the group's clock to the wall clock. The result "last" is an upper bound for the ids of all such messages;
+// BrowseDelayed is like Browse, for the messages that are delayed or wait for a retry. It converts their times
+// from the group's clock to dates. The result "last" is an upper bound for the ids of all such messages;
 // later publishes get higher ids.
 func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after entry.MessageID, limit int) (
 	list []queue.Browsed, last entry.MessageID, err error,
@@ -55,10 +58,10 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 		if o.relocations.carriesDelayed(q) {
 			return ErrInTransit
 		}
-		ahead := o.replica.Time() - o.replica.WallTime().UnixNano()
+		lag := o.replica.Clock.Date().Sub(time.Unix(0, o.replica.Time()))
 		last = o.replica.State.LastDelayed(q)
 		o.replica.State.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
-			m.Due = toWallClock(m.Due, ahead)
+			m.Due, m.EnqueuedAt = dateOf(m.Due, lag), dateOf(m.EnqueuedAt, lag)
 			list = append(list, m)
 			return len(list) < limit
 		})
@@ -67,12 +70,15 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 	return list, last, err
 }
 
-// toWallClock converts a time on the group's clock, which is ahead of the wall clock by the given nanoseconds.
-func toWallClock(due, ahead int64) int64 {
-	if behind := -ahead; behind > 0 && due > math.MaxInt64-behind {
+// dateOf converts a time on the group's clock, which lags behind the date. 0 stands for no time, and stays.
+func dateOf(at int64, lag time.Duration) int64 {
+	switch {
+	case at == 0:
+		return 0
+	case lag > 0 && at > math.MaxInt64-int64(lag):
 		return math.MaxInt64 // The true result would overflow.
 	}
-	return due - ahead
+	return at + int64(lag)
 }
 
 // Last returns the highest message id that a queue has assigned.
@@ -191,4 +197,42 @@ func (o *Operator) read(ctx context.Context, f func() error) error {
 func (o *Operator) change(ctx context.Context, f func() error) error {
 	c := &operatorCall{Operator: o, onLoop: o.replica.Loop.Call, after: o.replica.Loop.AfterReadIndex, work: f}
 	return c.run(ctx)
+}
+
+// Needs reports whether this replica has yet to apply an entry, or has a message in it. A mirror answers too.
+func (o *Operator) Needs(ctx context.Context, index uint64) (bool, error) {
+	return raftgroup.AskReadOnly(ctx, o.replica.Loop, func() bool {
+		return o.replica.State.Applied() < index || o.replica.State.Live(index)
+	})
+}
+
+// Holders returns queue.HoldersOf an entry, once the group has confirmed this broker's leadership.
+func (o *Operator) Holders(ctx context.Context, index uint64) (holders []queue.Holder, err error) {
+	err = o.change(ctx, func() error {
+		holders = queue.HoldersOf(o.replica.State, index)
+		return nil
+	})
+	return holders, err
+}
+
+// Discard removes an entry's messages from all queues, and counts them as damaged.
+func (o *Operator) Discard(ctx context.Context, index uint64) error {
+	done := make(chan error, 1)
+	discard := &raftgroup.Submission{
+		Ops:  queue.AppendDiscard(raftgroup.TakeOps(), index),
+		Done: func(outcome raftgroup.Outcome) { done <- outcome.Err },
+	}
+	err := o.change(ctx, func() error {
+		o.replica.Loop.SubmitInternal(discard)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

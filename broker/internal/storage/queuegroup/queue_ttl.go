@@ -8,7 +8,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
-	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -82,7 +81,7 @@ func (e *queueExpiry) deleteUnused() {
 			e.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case expires.After(now):
 			e.ttl.checkAt(q, expires)
-		case e.deaths.Lacks(q.id) == figures.LacksTargetRoom: // The deletion would lose the dead letters that wait.
+		case e.deaths.AwaitsTarget(q.id): // The deletion would lose the dead letters that wait.
 			e.ttl.checkAt(q, now.Add(time.Second))
 		case e.isKeptBySession(q.id, now.Sub(q.lastUsed)):
 			e.ttl.checkAt(q, now.Add(q.unusedFor))

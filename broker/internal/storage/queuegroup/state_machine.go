@@ -17,11 +17,15 @@ import (
 // AppendBatch begins an entry. It adds the group's own ops to the entry, so that updates of
 // high-water marks and reports of unacked messages don't need a separate entry.
 func (g *Group) AppendBatch(dst []byte, _ int64) []byte {
+	if g.config.Cluster != nil && g.config.Cluster.Alone() {
+		g.config.Clock.RecordStep()
+	}
 	dst = queue.AppendBatch(dst, g.Replica.Time())
 	// Streams date their messages by the wall clock, so the entry says how far that is from the group's clock. The
 	// session 0 and the sequence number 0 mark ops that come from the group itself.
 	if skew := g.streams.skew(); skew != 0 {
-		dst = queue.AppendSubmission(dst, 0, 0, queue.AppendWallClock(nil, skew))
+		g.streams.skewOp = queue.AppendWallClock(g.streams.skewOp[:0], skew)
+		dst = queue.AppendSubmission(dst, 0, 0, g.streams.skewOp)
 	}
 	// Every replica must agree on whether a full queue refuses a publish. That depends on the number of unacked
 	// messages, which only the leader knows, so the leader reports it in the log. A recovering leader doesn't know
@@ -62,10 +66,11 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	// These two fields ask the state for extra lists: new messages for a backup, and discarded messages for traces.
 	fx.ListPut = g.Captures.HasFollowers()
 	fx.Losses = g.tracer.wantedLosses()
+	timeBefore := g.Replica.State.Now()
 	if err := g.Replica.State.Apply(index, payload, fx); err != nil {
 		return err
 	}
-	g.setClock(index, payload)
+	g.setClock(index, timeBefore)
 	g.streams.write(fx, index)
 	g.Captures.Applied(fx)
 	g.tracer.traceLosses(fx)
@@ -207,7 +212,7 @@ func (g *Group) NextDue() (due time.Time, idle bool) {
 	if g.Replica.Dispatcher == nil {
 		return time.Time{}, true
 	}
-	if !g.server.Idle() || len(g.Replica.OwnOps) > 0 || g.Deaths.HasDue() {
+	if !g.server.Idle() || len(g.Replica.OwnOps) > 0 || g.Deaths.HasDue() || !g.Replica.Clock.Runs() {
 		return time.Time{}, false
 	}
 	// note keeps the earliest deadline. noteGroupTime first converts one from the group's clock to the loop's.
@@ -281,14 +286,15 @@ func (g *Group) Installed() {
 }
 
 // setClock sets a mirror's copy of the group's clock to the time in the entry that was just applied. An old entry would
-// set the clock too far back, so setClock uses only the leader's latest entry. It skips raft's own entries, which have
-// no payload and so carry no time.
-func (g *Group) setClock(index uint64, payload []byte) {
-	if len(payload) == 0 || g.Replica.Dispatcher != nil || g.config.Cluster == nil {
+// set the clock too far back, so setClock uses only the leader's latest entry. It skips an entry that hasn't advanced
+// the time: raft's own entries carry none, and a leader that has just started may not know it yet.
+func (g *Group) setClock(index uint64, timeBefore int64) {
+	now := g.Replica.State.Now()
+	if now == timeBefore || g.Replica.Dispatcher != nil || g.config.Cluster == nil {
 		return
 	}
 	if last := g.config.Cluster.LeaderPosition(g.ID()); last.Index > 0 && index >= last.Index {
-		g.Replica.FollowClock(last.Term)
+		g.Replica.Clock.Follow(last.Term, now)
 	}
 }
 

@@ -27,8 +27,9 @@ type streams struct {
 	node    *replicate.Node   // nil for an in-memory group
 	files   *streamfiles.Copy // nil for an in-memory group
 
-	trimmedAt  int64 // when the last op Trim was proposed, on the group's clock
-	hasStreams bool  // the group has had a stream since this broker began to lead
+	trimmedAt  int64  // when the last op Trim was proposed, on the group's clock
+	hasStreams bool   // the group has had a stream since this broker began to lead
+	skewOp     []byte // the latest op WallClock, whose memory the next entry reuses
 }
 
 func (s *streams) lead() { s.hasStreams = len(s.replica.State.Streams()) > 0 }
@@ -109,8 +110,8 @@ func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) 
 	}
 }
 
-// skew returns how far the leader's wall clock is ahead of the group's clock. Streams date their chunks by the wall
-// clock, so each entry carries this difference in an op, unless it is 0. The result is 0 if the group has no streams,
+// skew returns how far the date is ahead of the group's clock. A stream's chunks carry the
+// date, so each entry carries this difference in an op, unless it is 0. The result is 0 if the group has no streams,
 // or if a starting broker has yet to raise the format level for that op.
 //
 // A difference below half of queue.ClockStep also counts as 0. A stream takes any change of a whole ClockStep for a
@@ -120,7 +121,7 @@ func (s *streams) skew() time.Duration {
 	if !s.hasStreams {
 		return 0
 	}
-	skew := s.replica.WallTime().Sub(time.Unix(0, s.replica.Time()))
+	skew := s.replica.Clock.Date().Sub(time.Unix(0, s.replica.Time()))
 	if skew.Abs() < queue.ClockStep/2 || !s.replica.MayUseFormats() {
 		return 0
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/pause"
+	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // A barrier is an empty submission. A leader proposes a barrier when another leader may have been
@@ -48,7 +49,8 @@ func (l *Loop) checkLease() {
 // submitBarrier submits a barrier. The new barrier replaces any pending one, because only an entry
 // that was proposed after the latest pause or lease expiry proves leadership.
 func (l *Loop) submitBarrier() {
-	barrier := &Submission{Ops: TakeOps()}
+	// Done follows the commit with any quorum. The default one would also wait for the replicas that the group lacks.
+	barrier := &Submission{Ops: TakeOps(), Quorum: replicate.QuorumLeader}
 	barrier.Done = func(o Outcome) {
 		if o.Err == nil && l.barrier == barrier {
 			l.barrier = nil
@@ -62,5 +64,5 @@ func (l *Loop) submitBarrier() {
 // BarrierPending reports whether another broker may have become the leader unnoticed. Nothing may be
 // delivered while it returns true.
 func (l *Loop) BarrierPending() bool {
-	return l.barrier != nil || l.quiescence.unproved != 0 || (l.quiescence.quiescent && l.config.Clustered)
+	return l.barrier != nil || l.isInDoubt || l.quiescence.unproved != 0 || (l.quiescence.quiescent && l.config.Clustered)
 }

@@ -87,3 +87,17 @@ func TestALeaderSubmitsABarrierWhenItsLeaseRunsOut(t *testing.T) {
 		t.Error("the barrier is still pending after its commit")
 	}
 }
+
+// A recovered group commits on its survivor's disk, long before it has the replicas for a confirm.
+func TestABarrierDoesNotWaitForMissingReplicas(t *testing.T) {
+	u := newLoopUnderTest(t, Config{Clustered: true})
+	u.consensus.confirms[replicate.QuorumMajority] = 0
+	u.expect()
+	u.clock = u.clock.Add(pause.Threshold + 1)
+	u.expect()
+	u.consensus.commit = 1
+	u.expect()
+	if len(u.consensus.proposals) != 1 || u.BarrierPending() {
+		t.Errorf("a barrier is pending after the commit of %d proposals, want one barrier that has passed", len(u.consensus.proposals))
+	}
+}

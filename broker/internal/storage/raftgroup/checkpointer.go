@@ -76,6 +76,7 @@ type Checkpointer struct {
 	applied    entry.Position
 	grown      int64 // how much the log has grown since the last checkpoint
 	requested  bool
+	isUrgent   bool           // see RequestAtOnce
 	last       entry.Position // position of the last checkpoint
 	lastSize   int64
 	lastWeight int64 // the state's weight at that position
@@ -136,6 +137,15 @@ func (k *Checkpointer) EntryApplied(term, index uint64, size int) {
 // called when the disk is filling up, because a checkpoint lets the log free space.
 func (k *Checkpointer) Request() { k.requested = true }
 
+// RequestAtOnce is like Request, but the checkpoint covers all that is applied now, and waits for no mirror. It is
+// called when the log has lost an entry, which neither a replay nor a mirror can get any more.
+func (k *Checkpointer) RequestAtOnce() {
+	if k.applied != k.last {
+		k.requested, k.isUrgent = true, true
+		k.ready, k.grown = nil, max(k.grown, 1)
+	}
+}
+
 // AfterRound captures a checkpoint when one is due. It delays writing the checkpoint while a mirror
 // still needs earlier entries, so that the mirror can catch up from the log.
 // replicate.Node.RetainFrom bounds that delay. l is the group's loop.
@@ -147,11 +157,11 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 		k.ready = &readyCheckpoint{at, write, k.state.Weight()}
 		k.grown = 0
 	}
-	if k.ready == nil || k.mustRetain(rests) {
+	if k.ready == nil || (!k.isUrgent && k.mustRetain(rests)) {
 		return
 	}
 	at, write, weight := k.ready.at, k.ready.write, k.ready.weight
-	k.ready = nil
+	k.ready, k.isUrgent = nil, false
 	written := make(chan struct{})
 	k.written = written
 	go func() {
@@ -159,6 +169,7 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 		size, err := k.write(at, write)
 		if err != nil {
 			k.config.Logger.Error("checkpoint failed", "group", k.config.Group, "at", at.String(), "err", err)
+			l.Call(func() { k.grown = max(k.grown, 1) }) // The next Request tries again, because the disk may have room by then.
 			return
 		}
 		l.Call(func() {

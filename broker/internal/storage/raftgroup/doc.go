@@ -23,7 +23,7 @@
 //     pause it submits a barrier (see "Leadership" below).
 //  2. Handle urgent calls, such as completed log writes, and up to 256 other calls, which add submissions.
 //  3. Make batches of the pending submissions, and propose each batch as one entry. Stop when two
-//     entries are waiting for their fsync. A batch with only acks is delayed by up to 5 ms.
+//     entries are waiting for their fsync. A batch with only acks is delayed by up to AckLinger.
 //  4. Apply what is committed. The state machine calls Complete for each submission, which
 //     notifies the submitter.
 //  5. Check whether this broker leads now, and tell the state machine of a change.

@@ -74,7 +74,10 @@ func (o *scriptedConsensus) ConfirmedIndex(q replicate.Quorum) uint64 {
 	if o.term == 0 {
 		return 0
 	}
-	return max(o.confirms[q], min(o.commit, o.confirms[q]))
+	if q == replicate.QuorumLeader {
+		return max(o.confirms[q], o.commit)
+	}
+	return o.confirms[q]
 }
 
 // completingMachine completes each submission when its entry is applied.

@@ -34,6 +34,9 @@ type Config struct {
 
 	// Clustered is true if another broker can be elected without this broker's knowledge.
 	Clustered bool
+	// InDoubt reports whether the group may have been recovered without this broker. Its majority then proves nothing, so
+	// the leader neither proposes nor delivers. The loop must be roused when the doubt ends. InDoubt may be nil.
+	InDoubt func() bool
 	// ReadLease is how long a confirmed ReadIndex round lets the leader answer without another round; 0
 	// for no lease. It must be the same on all of the group's brokers: see read_lease.go.
 	ReadLease time.Duration
@@ -70,6 +73,7 @@ type Loop struct {
 	err        error     // why the loop has ended
 	lastRound  time.Time // the last time at which the loop is known to have been running
 	barrier    *Submission
+	isInDoubt  bool // the result of Config.InDoubt for this round
 	reads      reads
 	lease      readLease
 	quiescence quiescence
@@ -241,7 +245,8 @@ func (l *Loop) Round() bool {
 		l.refusePending(l.err)
 		return busy
 	}
-	proposed := l.propose()
+	l.isInDoubt = l.config.InDoubt != nil && l.consensus.Elected() && l.config.InDoubt()
+	proposed := !l.isInDoubt && l.propose()
 	l.sendReadIndex()
 	more, err := l.consensus.Advance(l.applyEntry)
 	if err != nil {

@@ -49,7 +49,8 @@ func (s Storage) Read(group entry.GroupID, lo, hi, maxBytes uint64) ([]entry.Ent
 		entries = append(entries, e)
 		return nil
 	})
-	if err != nil && !errors.Is(err, errEnough) {
+	endsAtDamage := len(entries) > 0 && errors.Is(err, log.ErrDamaged) // The next read reports it.
+	if err != nil && !errors.Is(err, errEnough) && !endsAtDamage {
 		return nil, err
 	}
 	return entries, nil

@@ -28,7 +28,7 @@ func TestANewCarrierCountsFromTheStoredSwitch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()
 		for stored, want := range map[int64]time.Duration{now.Add(-time.Hour).UnixNano(): time.Hour, now.Add(time.Hour).UnixNano(): 0, 0: 0} {
-			if got := now.Sub(switchedAt(&topology.Queue{Stepped: stored})); got != want {
+			if got := now.Sub(switchedAt(&topology.Queue{Stepped: stored}, now)); got != want {
 				t.Errorf("with the stored time %d, the switch was %v ago, want %v", stored, got, want)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -21,6 +22,8 @@ const scanInterval = time.Second
 // Config holds a Worker's dependencies.
 type Config struct {
 	Self string // the broker's name
+	// Clock gives the date. It may be nil.
+	Clock *clustertime.Clock
 	// View runs f with the local topology.
 	View func(f func(*topology.State))
 	// Await waits until a condition holds in the local topology.
@@ -118,7 +121,7 @@ func (w *Worker) scan(ctx context.Context) (busy bool) {
 		if q.Former == 0 || w.mu.carriers[q.ID] != nil || !w.leads(q.Former) {
 			continue
 		}
-		c := newCarrier(w, q, switchedAt(q))
+		c := newCarrier(w, q, switchedAt(q, w.config.Clock.Date()))
 		w.mu.carriers[q.ID] = c
 		w.running.Go(func() {
 			c.run(ctx)
@@ -132,12 +135,12 @@ func (w *Worker) scan(ctx context.Context) (busy bool) {
 
 // switchedAt returns when a queue switched groups. The topology stores that time, so that a new leader of the
 // former group doesn't wait for Config.Keep again. A switch below topology.HoldEpochLevel has no time.
-func switchedAt(q *topology.Queue) time.Time {
-	now, stored := time.Now(), time.Unix(0, q.Stepped)
-	if q.Stepped == 0 || stored.After(now) {
-		return now
+func switchedAt(q *topology.Queue, date time.Time) time.Time {
+	ago := date.Sub(time.Unix(0, q.Stepped))
+	if q.Stepped == 0 || ago < 0 {
+		ago = 0
 	}
-	return stored
+	return time.Now().Add(-ago)
 }
 
 func (w *Worker) leads(g entry.GroupID) bool {

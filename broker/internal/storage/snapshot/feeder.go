@@ -1,8 +1,12 @@
 package snapshot
 
 import (
+	"errors"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -33,6 +37,18 @@ func (f *Feeder) Fetch(lo, hi, maxBytes uint64) {
 	node := f.transfers.replicas.Get(f.group).checkpoints.Node()
 	f.transfers.Spawn(func() {
 		entries, err := f.log.Read(f.group, lo, hi, maxBytes)
+		// An error would stop the group. But this entry is applied, so it is soon repaired, or below a checkpoint.
+		for errors.Is(err, log.ErrDamaged) && f.isAboveFloor(lo) {
+			if base.Sleep(f.transfers.Context, transferRetry) != nil {
+				return
+			}
+			entries, err = f.log.Read(f.group, lo, hi, maxBytes)
+		}
 		f.loop.Call(func() { node.Fetched(lo, entries, err) })
 	})
+}
+
+func (f *Feeder) isAboveFloor(index uint64) bool {
+	floor, _ := f.log.Bounds(f.group)
+	return index > floor.Index
 }

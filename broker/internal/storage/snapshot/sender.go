@@ -127,8 +127,7 @@ func (s *sender) sendEntries(after uint64) (err error) {
 		if e, err = entries.ReadEntry(s.group, index, body); errors.Is(err, log.ErrNotFound) {
 			err = nil
 			return true
-		} else if err != nil {
-			s.transfers.ReadFailed(err)
+		} else if err != nil { // A damaged entry is mended or set aside before a later transfer.
 			return false
 		}
 		body = e.Payload

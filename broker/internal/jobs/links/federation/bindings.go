@@ -41,6 +41,7 @@ type binder struct {
 	channel *pumps.WatchedChannel // for bindings; nil until the first
 
 	madeWay bool                       // the link has stopped consuming because of a rival: see rivals.go
+	hasMark bool                       // see namesakes.go
 	isStale bool                       // the internal exchange in use may have bindings that b.bound lacks
 	suffix  string                     // of the internal exchange in use: "A" or "B"
 	bound   map[string]upstreamBinding // the bindings to that exchange, by key and encoded arguments
@@ -68,8 +69,16 @@ func (b *binder) prepare() error {
 	if err != nil {
 		return err
 	}
-	// If both exist, an earlier attempt was interrupted. Either may be incomplete, or have stale bindings.
-	b.isStale = hasA && hasB
+	b.isStale = hasA && hasB // An earlier attempt was interrupted. Either may be incomplete, or have stale bindings.
+	if !hasA && !hasB {
+		if err := b.fill("A"); err != nil {
+			return err
+		}
+		return b.checkRace()
+	}
+	if err := b.checkRace(); err != nil {
+		return err
+	}
 	if hasA && !hasB {
 		return b.fill("B")
 	}
@@ -100,7 +109,7 @@ func (b *binder) fill(suffix string) error {
 	name := internalExchange(b.queue, suffix)
 	there, err := b.end.HasExchange(name)
 	if err == nil && !there {
-		err = b.link.declareInternalExchange(b.end, name, b.kind)
+		err = b.link.declareInternalExchange(b.end, name, b.kind, b.link.here.ClusterID)
 		var refusal *amqp091.Error
 		if errors.As(err, &refusal) && (refusal.Code == amqp091.CommandInvalid || pumps.TextUnknownExchange.IsIn(refusal.Reason)) {
 			return errUnknownKind
@@ -194,6 +203,11 @@ func (b *binder) followUntil(ctx context.Context) error {
 // repair declares all bindings again. If an exchange is missing, repair fails, and the link's next
 // attempt declares the exchange.
 func (b *binder) repair() error {
+	if b.hasMark { // Somebody may have deleted the mark, or a successor may have taken it.
+		if err := b.mark(); err != nil {
+			return err
+		}
+	}
 	if err := b.send(true, b.bound, nil); err != nil {
 		return err
 	}

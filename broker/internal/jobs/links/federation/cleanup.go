@@ -60,10 +60,8 @@ func (l *federationLink) deleteUpstreamQueue(ctx context.Context, a *link.Attemp
 	if found, err := from.FindQueue(queue); found == nil || err != nil {
 		return from.Explain(err)
 	}
-	if err := l.checkNamesake(from, queue); errors.Is(err, errNamesake) {
-		return nil // The queue belongs to the other cluster.
-	} else if err != nil {
-		return from.Explain(err)
+	if o, err := l.inspect(a, from, queue); err != nil || o.isForbidden() {
+		return from.Explain(err) // Without an error, the queue is left to the other cluster.
 	}
 	// The lock must come before the look at the topology: see lock.go in package pumps.
 	if err := pumps.LockForCleanUp(from, queue); err != nil {
@@ -98,8 +96,12 @@ var errQueueNotEmpty = errors.New("the queue has got more messages")
 // unbindUnused deletes the internal exchanges of a queue, so that the queue stops filling. It returns how many
 // messages the queue has then. It changes nothing if the queue has a consumer, which may be another cluster of the
 // same name, or an older release that doesn't heed the lock.
-func unbindUnused(e *pumps.End, queue string) (messages int, err error) {
+func (l *federationLink) unbindUnused(e *pumps.End, queue string) (messages int, err error) {
 	if _, err := countUnused(e, queue); err != nil {
+		return 0, err
+	}
+	// The mark keeps namesakes away from the remaining messages. A predecessor's mark does that too.
+	if _, err := l.mark(e, queue); err != nil && !errors.Is(err, errMarkLost) {
 		return 0, err
 	}
 	if err := deleteInternalExchanges(e, queue); err != nil {
@@ -123,7 +125,7 @@ func countUnused(e *pumps.End, queue string) (messages int, err error) {
 // retire ends the queue of a link without a successor. A link also ends when an unrelated policy wins, or its exchange
 // is auto-deleted, so nobody may have meant to give up the waiting messages. Their queue stays for a later link.
 func (l *federationLink) retire(a *link.Attempt, e *pumps.End, queue string) error {
-	messages, err := unbindUnused(e, queue)
+	messages, err := l.unbindUnused(e, queue)
 	if err != nil {
 		return err
 	}
@@ -192,7 +194,7 @@ func (l *federationLink) handOver(ctx context.Context, a *link.Attempt, from *pu
 		return errors.New("the link under the cluster's new name does not run yet")
 	}
 	queue := l.upstreamQueue(from.Vhost)
-	messages, err := unbindUnused(from, queue)
+	messages, err := l.unbindUnused(from, queue)
 	if messages == 0 || err != nil {
 		return from.Explain(err)
 	}

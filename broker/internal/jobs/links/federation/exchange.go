@@ -24,11 +24,8 @@ import (
 // internal exchange with the current bindings, and then deletes the first exchange. A message that
 // passes through both exchanges reaches the queue only once.
 
-var (
-	// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
-	errUnknownKind = errors.New("unknown exchange type")
-	errNamesake    = errors.New("another cluster federates from this upstream under this cluster's name")
-)
+// errUnknownKind is returned when the upstream does not know topology.UpstreamExchangeKind.
+var errUnknownKind = errors.New("unknown exchange type")
 
 // suffixes end the names of a link's two internal exchanges.
 var suffixes = []string{"A", "B"}
@@ -55,10 +52,7 @@ func (l *federationLink) runExchangeWith(ctx context.Context, a *link.Attempt, i
 	if err := pumps.AwaitCleanUp(ctx, from, b.queue); err != nil {
 		return pumps.AtSource(from.Explain(err))
 	}
-	if err := l.checkNamesake(from, b.queue); err != nil {
-		return pumps.AtSource(from.Explain(err))
-	}
-	if err := l.declareUpstreamQueue(a, from, b.queue); err != nil {
+	if err := b.occupyQueue(ctx); err != nil {
 		return pumps.AtSource(from.Explain(err))
 	}
 	for err == nil {
@@ -149,36 +143,13 @@ func (l *federationLink) declareUpstreamQueue(a *link.Attempt, e *pumps.End, nam
 	return err
 }
 
-// checkNamesake returns errNamesake if another cluster with this cluster's name consumes from the link's
-// queue. In that case each cluster would get only half of the messages. The check works only if the
-// upstream is a MirrorMQ cluster.
-func (l *federationLink) checkNamesake(e *pumps.End, queue string) error {
-	if siteOf(e).ClusterID == "" {
-		return nil
-	}
-	if found, err := e.FindQueue(queue); err != nil || found == nil || found.Consumers == 0 {
-		return err
-	}
-	for _, suffix := range suffixes {
-		name := internalExchange(queue, suffix)
-		there, err := e.HasExchange(name)
-		if there {
-			err = l.declareInternalExchange(e, name, topology.UpstreamExchangeKind)
-		}
-		refusal := e.ReopenAfter(err, amqp091.PreconditionFailed)
-		if refusal != nil && pumps.TextOtherDownstreamID.IsIn(refusal.Reason) {
-			return fmt.Errorf("%w, %q. %s", errNamesake, l.here.Cluster, renameAdvice)
-		}
-		if refusal == nil && err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// declareInternalExchange declares an auto-delete exchange, which goes away when the queue expires.
-func (l *federationLink) declareInternalExchange(e *pumps.End, name, kind string) error {
+// declareInternalExchange declares an auto-delete exchange, which goes away when the queue expires. Without
+// a cluster's id, it is like that of a RabbitMQ link.
+func (l *federationLink) declareInternalExchange(e *pumps.End, name, kind, id string) error {
 	arguments := amqp091.Table(l.downstream().Arguments())
-	arguments[purposeArgument] = "federation"
+	arguments[purposeArgument], arguments[topology.DownstreamIDArgument] = "federation", id
+	if id == "" {
+		delete(arguments, topology.DownstreamIDArgument)
+	}
 	return e.Channel.ExchangeDeclare(name, kind, true, true, true, false, arguments)
 }

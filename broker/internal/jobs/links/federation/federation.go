@@ -47,7 +47,7 @@ func federationLinks(s *topology.State) (list []*federationLink) {
 	for _, c := range catalogsOf(s) {
 		here := topology.Site{Cluster: s.ClusterName(), Vhost: c.vhost}
 		if members := s.Members(); members != nil {
-			here.ClusterID = fmt.Sprintf("%016x", members.Cluster)
+			here.ClusterID = formatID(members.Cluster)
 		}
 		exchanges, queues := s.Federated(c.vhost)
 		for _, x := range exchanges {

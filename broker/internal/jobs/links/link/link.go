@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/internal/host/network"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
@@ -77,6 +78,8 @@ type Config struct {
 	// rights of the given user, whichever login it sends. Lists of connections show the argument
 	// client as the connection's address.
 	Connect func(client net.Addr, user string) (net.Conn, error)
+	// Clock gives the date. It may be nil.
+	Clock *clustertime.Clock
 	// Network reaches the brokers that a URI names by their host.
 	Network network.Network
 	// TLSDefaults holds the TLS options that apply unless a URI has its own, as a query. See CheckTLSDefaults.

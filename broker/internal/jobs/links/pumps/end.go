@@ -284,6 +284,16 @@ func (e *End) FindQueue(name string) (*amqp091.Queue, error) {
 	return &q, err
 }
 
+// HasQueue reports whether a queue exists. Unlike FindQueue, it fails for a queue of RabbitMQ whose node is down.
+func (e *End) HasQueue(name string) (bool, error) {
+	_, err := e.Channel.QueueDeclarePassive(name, true, false, false, false, nil)
+	refusal := e.ReopenAfter(err, amqp091.NotFound)
+	if refusal != nil && (textNoQueue.IsIn(refusal.Reason) || !e.isLikeRabbitMQ()) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // fencedHeartbeat makes another broker close a silent connection within about 6 s. That and leaseTime
 // together must stay below reassignAfter.
 const fencedHeartbeat = 2 * time.Second

@@ -21,6 +21,7 @@ const (
 	TextOtherArguments    foreignText = "inequivalent arg"
 	TextOtherDownstreamID foreignText = "arg '" + topology.DownstreamIDArgument
 	textExclusiveUse      foreignText = "in exclusive use"
+	textNoQueue           foreignText = "no queue"
 	textNoStream          foreignText = "invalid arg '" + StreamOffset + "'"
 
 	// amqp091-go keeps only the text of the errors that end a connection.
@@ -40,3 +41,14 @@ var localPort = regexp.MustCompile(`:\d+->`)
 
 // WithoutLocalPort returns a text that stays the same when an error repeats on another connection.
 func WithoutLocalPort(err error) string { return localPort.ReplaceAllString(err.Error(), "->") }
+
+var currentID = regexp.MustCompile(`current is .*\b([0-9a-f]{16})'$`)
+
+// CurrentIDIn returns the cluster's id that the refusal of a declaration shows, or "". AMQP cuts a long text off
+// before the id.
+func CurrentIDIn(refusal *amqp091.Error) string {
+	if match := currentID.FindStringSubmatch(refusal.Reason); match != nil {
+		return match[1]
+	}
+	return ""
+}

@@ -34,28 +34,68 @@ func ownQueueName(a *link.Attempt, at *pumps.End) string {
 	return fmt.Sprintf("mirrormq.shovel.%.40s.%x", a.ID.Name, sum[:8])
 }
 
-// bindOwnQueue gives the pump the queue that collects the exchange's messages. If the source's user may not declare
-// that queue, a temporary one stands in.
-func (e *shovelEnd) bindOwnQueue(ctx context.Context, a *link.Attempt, p *pumps.Pump) error {
-	at := p.From
-	p.Queue = ownQueueName(a, at)
-	if err := pumps.AwaitCleanUp(ctx, at, p.Queue); err != nil {
-		return at.Explain(err)
+// binding is a binding of a shovel's queue. Its JSON is a stored format.
+type binding struct {
+	Exchange string `json:"exchange"`
+	Key      string `json:"key"`
+}
+
+// binding returns the binding that a source asks for. REQUIRES: the source is an exchange.
+func (e *shovelEnd) binding() binding { return binding{*e.exchange, link.OrEmpty(e.key)} }
+
+func (b binding) add(at *pumps.End, queue string) error {
+	return at.Channel.QueueBind(queue, b.Key, b.Exchange, false, nil)
+}
+
+func unbind(at *pumps.End, queue string, bindings ...binding) error {
+	for _, b := range bindings {
+		err := at.Channel.QueueUnbind(queue, b.Key, b.Exchange, nil)
+		// With NotFound, the binding has ended with its exchange.
+		if err != nil && at.ReopenAfter(err, amqp091.NotFound) == nil {
+			return err
+		}
 	}
+	return nil
+}
+
+// declareOwnQueue returns the name of the declared queue. The source generates one if the given name is "".
+func declareOwnQueue(at *pumps.End, name string) (string, error) {
 	// The vhost's default type may have a delivery limit, or be a stream.
 	arguments := amqp091.Table{"x-queue-type": "classic", pumps.PurposeArgument: "shovel"}
-	q, err := at.Channel.QueueDeclare(p.Queue, true, false, false, false, arguments)
-	if at.ReopenAfter(err, amqp091.AccessRefused) != nil {
-		a.Config.Logger.Warn("a shovel may not declare its durable queue, and so loses messages whenever it reconnects: grant the permissions",
-			"vhost", a.ID.Vhost, "name", a.ID.Name, "queue", p.Queue, "at", at.URI)
-		q, err = at.Channel.QueueDeclare("", false, false, true, false, nil)
-		p.Queue = q.Name
-		expectTemporaryQueue(p)
+	q, err := at.Channel.QueueDeclare(name, true, false, false, false, arguments)
+	return q.Name, err
+}
+
+// bindOwnQueue returns the queue that collects the exchange's messages. If the source's user may not declare that
+// queue's name, the source generates one: see generated_queue.go.
+func (s *shovelRun) bindOwnQueue(ctx context.Context, a *link.Attempt, at *pumps.End) (queue string, err error) {
+	generated := readGenerated(a)
+	found, err := generated.findInUse(at)
+	if err != nil {
+		return "", err
 	}
+	if found != nil {
+		return found.Name, s.bindGenerated(ctx, generated, found, at)
+	}
+	queue = ownQueueName(a, at)
+	if err := pumps.AwaitCleanUp(ctx, at, queue); err != nil {
+		return "", err
+	}
+	_, err = declareOwnQueue(at, queue)
 	if err == nil {
-		err = at.Channel.QueueBind(p.Queue, link.OrEmpty(e.key), *e.exchange, false, nil)
+		return queue, s.from.binding().add(at, queue)
 	}
-	return at.Explain(err)
+	if at.ReopenAfter(err, amqp091.AccessRefused) == nil || isKnownToExist(at, queue) {
+		return "", err // A second queue would leave the messages in the first one behind.
+	}
+	return s.generateQueue(ctx, generated, at)
+}
+
+// isKnownToExist reports whether the source says that it has a queue. It may refuse to tell.
+func isKnownToExist(at *pumps.End, queue string) bool {
+	exists, err := at.HasQueue(queue)
+	at.ReopenAfter(err, amqp091.AccessRefused)
+	return exists
 }
 
 // expectTemporaryQueue prepares a pump for a queue that collects messages only while the attempt runs.
@@ -65,7 +105,7 @@ func expectTemporaryQueue(p *pumps.Pump) {
 }
 
 func (e *shovelEnd) hasBindingOf(other *shovelEnd) bool {
-	return other.exchange != nil && *e.exchange == *other.exchange && link.OrEmpty(e.key) == link.OrEmpty(other.key)
+	return other.exchange != nil && e.binding() == other.binding()
 }
 
 // currentSource returns the source in a shovel's current definition, or nil if the shovel is deleted.
@@ -101,10 +141,13 @@ func (e *shovelEnd) cleanUpOwnQueue(ctx context.Context, a *link.Attempt) error 
 		return err
 	}
 	defer at.Close()
+	if err := cleanUpGenerated(ctx, a, at); err != nil {
+		return err
+	}
 	queue := ownQueueName(a, at)
 	found, err := at.FindQueue(queue)
 	if at.ReopenAfter(err, amqp091.AccessRefused) != nil {
-		return nil // The shovel has used a temporary queue.
+		return nil // The shovel can't have used that name.
 	}
 	if found == nil || err != nil {
 		return at.Explain(err)
@@ -122,9 +165,9 @@ func (e *shovelEnd) cleanUpOwnQueue(ctx context.Context, a *link.Attempt) error 
 	case err != nil:
 		return err
 	case !isInherited:
-		return at.Explain(e.retireQueue(a, at, queue))
+		return at.Explain(retireQueue(a, at, queue, e.binding()))
 	case !e.hasBindingOf(next):
-		return at.Explain(e.unbind(at, queue))
+		return at.Explain(unbind(at, queue, e.binding()))
 	}
 	return nil
 }
@@ -155,7 +198,7 @@ func (e *shovelEnd) meetsLock(ctx context.Context, a *link.Attempt) (bool, error
 }
 
 // retireQueue deletes a queue that no shovel reads any more. One that has messages is only unbound.
-func (e *shovelEnd) retireQueue(a *link.Attempt, at *pumps.End, queue string) error {
+func retireQueue(a *link.Attempt, at *pumps.End, queue string, bindings ...binding) error {
 	found, err := at.FindQueue(queue)
 	if found == nil || err != nil {
 		return err
@@ -164,18 +207,10 @@ func (e *shovelEnd) retireQueue(a *link.Attempt, at *pumps.End, queue string) er
 		return errors.New("the shovel's queue still has a consumer, which may hold messages")
 	}
 	if found.Messages > 0 {
-		a.Config.Logger.Warn("a shovel has left its source, where messages still wait: define it again to get them, or delete the queue there",
+		a.Config.Logger.Warn("a shovel has left its source, where messages still wait: take them from its queue there, or delete that queue",
 			"vhost", a.ID.Vhost, "name", a.ID.Name, "queue", queue, "at", at.URI)
-		return e.unbind(at, queue)
+		return unbind(at, queue, bindings...)
 	}
 	_, err = at.Channel.QueueDelete(queue, true, true, false)
-	return err
-}
-
-func (e *shovelEnd) unbind(at *pumps.End, queue string) error {
-	err := at.Channel.QueueUnbind(queue, link.OrEmpty(e.key), *e.exchange, nil)
-	if at.ReopenAfter(err, amqp091.NotFound) != nil {
-		return nil // The binding has ended with its exchange.
-	}
 	return err
 }

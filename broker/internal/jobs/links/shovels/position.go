@@ -33,7 +33,7 @@ const (
 	PositionPrefix = parameters.PositionPrefix
 	// positionInterval is the shortest time between two commits of one shovel.
 	positionInterval = time.Second
-	// clockMargin is how far the source's clock may be behind this broker's.
+	// clockMargin is how far the source's clock may be behind this cluster's date.
 	clockMargin = time.Minute
 	// reachTimeout is how long a stream may take to deliver a message that it has.
 	reachTimeout = 5 * time.Second
@@ -350,7 +350,7 @@ func (b *bookmark) consumeAt(ctx context.Context, offset int64, patience time.Du
 // first delivery would skip the messages that are published until the next attempt. A shovel with a position or a
 // fixed start needs no time. REQUIRES: the attempt has no delivery yet.
 func (b *bookmark) markStart() {
-	since := time.Now().Add(-clockMargin)
+	since := b.attempt.Config.Clock.Date().Add(-clockMargin)
 	start, _ := b.run.consumerArgs[pumps.StreamOffset].(string)
 	if age, isAge := fieldvalue.ParseAge(start); isAge { // A start such as "1h" asks for the messages of the last hour.
 		since = since.Add(-age)

@@ -68,6 +68,7 @@ type shovelRun struct {
 	began       time.Time
 	movesUserID bool     // an AMQP 1.0 destination refuses other users' user_id, so that id goes into a header
 	position    position // in a stream, as the last attempt has left it
+	hasClaimed  bool     // see generatedQueues.Claims
 
 	atSource, atDestination declaredQueues
 }
@@ -256,7 +257,8 @@ func (s *shovelRun) declareSource(ctx context.Context, a *link.Attempt, p *pumps
 		}
 		a.Update(func(l *apitypes.Link) { l.Source.Declared = l.Source.Declared || declared })
 	} else {
-		err = s.from.bindOwnQueue(ctx, a, p)
+		p.Queue, err = s.bindOwnQueue(ctx, a, p.From)
+		err = p.From.Explain(err)
 		// Before each batch, the pump checks that the shovel's owner may still read a local exchange.
 		p.Check = func() error { return pumps.AtSource(p.From.CheckRead(topology.ExchangeKind, *s.from.exchange)) }
 	}

@@ -19,6 +19,7 @@ type Assigner struct {
 	topology Topology
 	gateways *base.Table[entry.GroupID, *gateway.Client]
 	layout   *placement.Layout
+	missing  func() []string
 
 	mu sync.Mutex
 	// declaring holds the choice for each queue that this broker is declaring. Such a queue may not be registered
@@ -31,9 +32,10 @@ type assigned struct {
 	isStream bool
 }
 
-// NewAssigner returns an Assigner that chooses among the layout's queue groups.
-func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client], layout *placement.Layout) *Assigner {
-	return &Assigner{topology: t, gateways: gateways, layout: layout, declaring: make(map[entry.QueueID]assigned)}
+// NewAssigner returns an Assigner that chooses among the layout's queue groups. The function missing returns the brokers
+// that are out of reach.
+func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client], layout *placement.Layout, missing func() []string) *Assigner {
+	return &Assigner{topology: t, gateways: gateways, layout: layout, missing: missing, declaring: make(map[entry.QueueID]assigned)}
 }
 
 // Assign chooses the group of a new queue. The caller must call the returned function once the queue is registered
@@ -78,11 +80,12 @@ func (a *Assigner) AssignAll(queues []*topology.Queue) {
 // eachAssigned chooses a group for each queue on disk, and calls fn with the queue and the group. Each
 // choice takes the earlier choices into account. REQUIRES: mu held.
 func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queue, entry.GroupID)) {
-	// A group is a candidate only if it has had a leader. Otherwise the declare would wait for its first election.
-	hadLeader, queuesIn := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
+	// A group is a candidate only if it has had a leader, and has a majority. Otherwise the declare would wait.
+	missing := a.missing()
+	healthy, queuesIn := make(map[entry.GroupID]bool), make(map[entry.GroupID]int)
 	for id := range a.layout.QueueGroups() {
 		_, term := a.gateways.Get(id).Known()
-		hadLeader[id] = term > 0
+		healthy[id] = term > 0 && a.hasMajority(id, missing)
 	}
 	streams := make(map[entry.GroupID]int)
 	count := func(choice assigned) {
@@ -92,7 +95,7 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		}
 	}
 	a.topology.View(func(s *topology.State) {
-		for id := range hadLeader {
+		for id := range healthy {
 			queuesIn[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
 		}
 		for other, choice := range a.declaring {
@@ -102,14 +105,14 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		}
 	})
 	for _, q := range queues {
-		locator, candidates := queueargs.LeaderLocator(q), hadLeader
+		locator, candidates := queueargs.LeaderLocator(q), healthy
 		if q.IsStream() && locator != "client-local" {
 			// withFewestStreams compares brokers, by the streams in all groups that each should lead. While a broker is
 			// drained, other brokers lead its groups, but only until it is back. That comparison would then judge those
 			// groups by their temporary leaders. So first narrow the candidates to the groups that have the fewest
 			// streams themselves.
 			if a.hasDrainedBroker() {
-				candidates = emptiestOf(hadLeader, func(id entry.GroupID) int { return streams[id] })
+				candidates = emptiestOf(healthy, func(id entry.GroupID) int { return streams[id] })
 			}
 			candidates = a.withFewestStreams(candidates, streams)
 		}
@@ -118,6 +121,15 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		count(assigned{chosen, q.IsStream()})
 		fn(q, chosen)
 	}
+}
+
+// hasMajority reports whether most of a group's voters are in reach. A joining broker has no vote yet.
+func (a *Assigner) hasMajority(g entry.GroupID, missing []string) bool {
+	if len(missing) == 0 {
+		return true
+	}
+	voters := slices.DeleteFunc(slices.Clone(a.layout.BrokersOf(g)), a.layout.IsJoining)
+	return placement.IsMajority(voters, func(name string) bool { return !slices.Contains(missing, name) })
 }
 
 func (a *Assigner) hasDrainedBroker() bool {

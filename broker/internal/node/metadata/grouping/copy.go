@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -108,6 +109,11 @@ func (c *copier) pass(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(ranges, func(all entry.Range) bool { return all.Last > c.copied[all.First] }) {
+		if err := c.awaitOldReplicas(ctx); err != nil {
+			return err
+		}
+	}
 	for _, all := range ranges {
 		rest := entry.Range{First: max(all.First, c.copied[all.First]+1), Last: all.Last}
 		for rest.First <= rest.Last {
@@ -118,6 +124,18 @@ func (c *copier) pass(ctx context.Context) error {
 		base.Put(&c.copied, all.First, all.Last)
 	}
 	return c.submit(ctx)
+}
+
+// awaitOldReplicas waits until each replica of the old group has all messages so far. The new group drops its contents
+// if the move is given up, so it must never have a message that a survivor of the old group lacks.
+func (c *copier) awaitOldReplicas(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, prepareTime)
+	defer cancel()
+	err := c.Gateways.Get(c.queue.Group).AwaitAll(ctx)
+	if missing := c.Missing(); err != nil && len(missing) > 0 {
+		return waitingFor(missing, errAway)
+	}
+	return err
 }
 
 // copyPage copies the first messages of a range, and returns the id at which the next page begins.

@@ -23,7 +23,18 @@
 // one begins again at step 2. A hold that nobody ends is cancelled by the topology's leader: see OverdueHolds. From
 // step 5 on, each leader of B continues.
 //
+// Either group may lose its majority, and go on from any one replica. So B gets only the messages that all replicas of A
+// have, and the freeze and the handover each wait for all replicas of their group. If B goes on without any replica,
+// registry.Reconciler brings it the messages that A still has.
+//
 // A broker may only have been slow, and may go on with its steps later. So the copying and the hold each have an
 // epoch, and every step names it. The topology and the groups refuse a step with an outdated epoch. Safety therefore
 // depends on no timeout. The timeouts only bound the clients' wait.
+//
+// No wait can cover a broker that was removed while it was partitioned. So A remembers each queue that has moved away,
+// and refuses late publishes to it.
+//
+// The alternative was to hand the queue over first, and to copy afterwards. But then B would have to deliver, expire and
+// dead-letter messages whose bodies it lacks, and a move could not be cancelled. The price of copying first is that a move
+// can't finish while the backlog grows faster than the copying.
 package grouping

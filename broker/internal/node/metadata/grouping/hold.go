@@ -108,7 +108,10 @@ func (c *copier) sendRest(ctx context.Context, h hold) error {
 	if !c.AwaitFlushed(ctx, h.epoch) {
 		return waitingFor(c.Unflushed(h.epoch), errBehind)
 	}
-	if err := submitStep(ctx, c.Gateways.Get(h.home.Group), h.op(queue.AppendFreeze), nil); err != nil {
+	// A survivor of the old group that had missed the freeze would let the messages expire a second time.
+	freeze := h.op(queue.AppendFreeze)
+	freeze.Quorum = replicate.QuorumAll
+	if err := submitStep(ctx, c.Gateways.Get(h.home.Group), freeze, nil); err != nil {
 		return err
 	}
 	// A dead letter that is on its way may still leave the frozen queue, and its content would then be gone. So copy

@@ -40,6 +40,10 @@ type RelocatorConfig struct {
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Room says whether a broker is too low on memory or disk space to take a queue. It may be nil.
 	Room *room.Gate
+	// DiskRooms asks the brokers how many bytes their logs may grow until a disk alarm. It may be nil.
+	DiskRooms func(context.Context) map[string]int64
+	// BrokersOf returns the brokers that have a replica of a group.
+	BrokersOf func(entry.GroupID) []string
 	// Missing returns the brokers of the cluster that are unreachable or stalled.
 	Missing func() []string
 	// AwaitFlushed waits until all brokers have done their parts of the steps up to the topology's entry at index: see
@@ -54,8 +58,8 @@ type RelocatorConfig struct {
 type Relocator struct{ RelocatorConfig }
 
 // RelocateQueues moves queues to the given group, and returns those that have arrived. It skips streams, and queues that
-// are in memory, are moving elsewhere, are deleted meanwhile, or are already at the destination. If any queue has
-// arrived, there is no error.
+// are in memory, are moving elsewhere, are deleted meanwhile, are already at the destination, or don't fit there.
+// If any queue has arrived, there is no error.
 //
 // Errors: ErrNotNow; ErrUnderWay if ctx ends after the moves have begun.
 func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) (arrived []entry.QueueID, err error) {
@@ -99,7 +103,7 @@ func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.Gro
 	if err := r.Topology.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	ops := raftgroup.TakeOps()
+	var suitable []*topology.Queue
 	for _, id := range ids {
 		q := r.Topology.QueueByID(id)
 		switch {
@@ -110,8 +114,15 @@ func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.Gro
 			if err := r.mayBegin(q, to); err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrNotNow, err)
 			}
-			moving, ops = append(moving, id), topology.AppendSetMove(ops, id, q.Epoch, topology.Move{To: to})
+			suitable = append(suitable, q)
 		}
+	}
+	if suitable, err = r.fitting(ctx, suitable, to); err != nil {
+		return nil, err
+	}
+	ops := raftgroup.TakeOps()
+	for _, q := range suitable {
+		moving, ops = append(moving, q.ID), topology.AppendSetMove(ops, q.ID, q.Epoch, topology.Move{To: to})
 	}
 	if len(ops) > 0 {
 		_, err = r.Topology.Commit(ctx, ops)

@@ -24,7 +24,7 @@ const (
 	// maxSpread limits how many queues move together, because each takes room in two groups meanwhile.
 	maxSpread = 32
 	// maxAttempts is how many moves of one queue may be given up before the spreading leaves it in its group. Each
-	// attempt may pause the queue's clients, or fill a disk until its alarm blocks all publishers.
+	// attempt may pause the queue's clients, and copies all its messages.
 	maxAttempts = 3
 )
 
@@ -89,7 +89,7 @@ func (sp *Spreader) SpreadSome() bool {
 		ids = append(ids, q.ID)
 	}
 	relocated, err := sp.Relocator.RelocateQueues(sp.Context, ids, to)
-	sp.countFailures(queues)
+	sp.countFailures(queues, err)
 	if errors.Is(err, errAway) { // A broker is unreachable. Log nothing: the command "status" shows that.
 		return false
 	}
@@ -102,17 +102,23 @@ func (sp *Spreader) SpreadSome() bool {
 }
 
 // countFailures takes the records of some queues from before their moves. A move that was refused before it began has
-// cost nothing, so it doesn't count.
-func (sp *Spreader) countFailures(queues []*topology.Queue) {
+// cost nothing, so it doesn't count. The exception is a queue that is too large, because it would hold the rest up.
+func (sp *Spreader) countFailures(queues []*topology.Queue, refusal error) {
 	for _, before := range queues {
 		q := sp.Topology.QueueByID(before.ID)
-		if q == nil || q.Epoch == before.Epoch || q.Move.Failure == "" {
+		var failure string
+		switch {
+		case q != nil && errors.Is(refusal, errNoRoom):
+			failure = refusal.Error()
+		case q != nil && q.Epoch != before.Epoch && q.Move.Failure != "":
+			failure = q.Move.Failure
+		default:
 			continue
 		}
 		base.Put(&sp.failed, q.ID, sp.failed[q.ID]+1)
 		if sp.failed[q.ID] == maxAttempts {
 			sp.Logger.Warn("the spreading leaves a queue in its group: remove the cause, and run mirrormq move queues",
-				"queue", q.Name, "vhost", q.Vhost, "attempts", maxAttempts, "err", q.Move.Failure)
+				"queue", q.Name, "vhost", q.Vhost, "attempts", maxAttempts, "err", failure)
 		}
 	}
 }

@@ -17,9 +17,10 @@
 // If a broker can't unregister a queue because the topology has no majority, the broker retries
 // later. Each retry first checks that the queue is still absent from its group: see Removals.
 //
-// A queue that is deleted along with its vhost, connection or broker is unregistered first. Every broker then
-// deletes the queue from the groups that the broker leads: see Discarder. A group passes the queue's pending dead
-// letters to their targets before it deletes the queue, unless the vhost is gone.
+// A vhost's queues on disk are deleted in the same order: see delete_vhost.go. Any other queue that is deleted along
+// with its vhost, connection or broker is unregistered first. Every broker then deletes the queue from the groups that
+// the broker leads: see Discarder. A group passes the queue's pending dead letters to their targets before it deletes
+// the queue, unless the vhost is gone.
 //
 // While a queue is held, its record names the destination in Next, and that group may have the queue too. Former is
 // set only by an older release. Both fields are 0 otherwise. See package grouping.

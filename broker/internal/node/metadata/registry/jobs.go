@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
@@ -63,6 +64,8 @@ type Config struct {
 	MQTTLimits mqttstate.Limits
 	// AwaitRoom waits until the topology may grow, or returns an error.
 	AwaitRoom func(context.Context, topology.Growth) error
+	// Room says whether a broker is too low on memory or disk space to take messages. It may be nil.
+	Room *room.Gate
 	// Leads reports whether this broker leads a queue's group, or holds the queue in memory. Only that broker counts
 	// the queue in its metrics.
 	Leads func(*topology.Queue) bool
@@ -95,6 +98,7 @@ func New(c Config) Jobs {
 	j.Expiries = &Expiries{Runtime: c.Runtime, topology: c.Topology, gateways: c.Gateways, deleter: j.Deleter, removals: j.Removals}
 	j.Reconciler = &Reconciler{
 		Runtime: c.Runtime, topology: c.Topology, gateways: c.Gateways, groups: c.Groups, defaults: c.Defaults, expiries: j.Expiries,
+		layout: c.Layout, remnants: &remnants{logger: c.Logger, topology: c.Topology, gateways: c.Gateways, room: c.Room},
 	}
 	j.MemoryQueues = &MemoryQueues{topology: c.Topology, gateways: c.Gateways, layout: c.Layout, observer: c.Observer}
 	j.Discarder = &Discarder{groups: c.Groups, layout: c.Layout, counters: c.Counters, leads: c.Leads}

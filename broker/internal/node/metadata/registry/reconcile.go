@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
@@ -25,6 +26,8 @@ type Reconciler struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	defaults queueargs.Defaults
 	expiries *Expiries
+	layout   *placement.Layout
+	remnants *remnants
 }
 
 // Reconcile makes a group's queues and the registry agree after a crash. It reads the group's queues, brings the
@@ -33,7 +36,7 @@ type Reconciler struct {
 //	in the group   the registry says   likely cause              action
 //	yes            this group                                    update outdated settings; see appendUnsealIfReleased
 //	yes            comes or leaves     a running relocation      none
-//	yes            another group       a relocation's remnant    remove the queue, if that loses no message
+//	yes            another group       a relocation's remnant    remove the queue, and lose no message: see remnants.go
 //	yes            nothing             an unfinished declare     remove the queue
 //	no             this group          an unconfirmed deletion   recreate the queue, empty
 //
@@ -54,15 +57,16 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 		return nil, err
 	}
 	// Catch up first. If the local registry is stale, a queue that is missing from it may in fact be registered.
-	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
+	brief, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
-	if err := r.topology.CatchUp(ctx); err != nil {
+	if err := r.topology.CatchUp(brief); err != nil {
 		return removable, fmt.Errorf("the registry is not known to be up to date: %w", err)
 	}
 	present, missing := r.compare(g.ID(), infos)
 	g.Policies.Apply(r.withOutdatedSettings(g.ID(), present))
 	ops := r.appendDropCopies(raftgroup.TakeOps(), g.ID(), copies)
 	var unregistered []entry.QueueID
+	var leftByMoves []*presentQueue
 	left = make(map[entry.QueueID]bool)
 	for _, q := range present {
 		isRemovable := removable == nil || removable[q.info.ID]
@@ -73,18 +77,22 @@ func (r *Reconciler) Reconcile(ctx context.Context, g *queuegroup.Group, removab
 		case !isRemovable:
 			left[q.info.ID] = true
 		case q.record != nil:
-			ops = r.appendRemoveRemnant(ctx, ops, q.record, q.info, g.ID())
+			leftByMoves = append(leftByMoves, q)
 		default:
 			unregistered = append(unregistered, q.info.ID)
 		}
 	}
-	if err := r.repair(ctx, g.ID(), unregistered, missing); err != nil {
+	if err := r.repair(brief, g.ID(), unregistered, missing); err != nil {
 		return left, err
 	}
-	if len(ops) == 0 {
-		return left, nil
+	if len(ops) > 0 {
+		_, err = r.gateways.Get(g.ID()).SubmitAndWait(brief, ops)
 	}
-	_, err = r.gateways.Get(g.ID()).SubmitAndWait(ctx, ops)
+	for _, q := range leftByMoves {
+		if !r.remnants.remove(ctx, g, q) {
+			left[q.info.ID] = true
+		}
+	}
 	return left, err
 }
 
@@ -148,31 +156,6 @@ func (r *Reconciler) appendRecreate(ops []byte, q *topology.Queue) []byte {
 		ops = queue.AppendUnseal(ops, q.ID, q.Epoch) // This op restores q.Epoch, so late steps of earlier relocations fail.
 	}
 	return ops
-}
-
-// appendRemoveRemnant appends the op that removes a remnant: the part of a queue that a relocation has left in
-// group g, although the queue lives in another group. If that would lose messages, it only logs a warning.
-func (r *Reconciler) appendRemoveRemnant(ctx context.Context, ops []byte, q *topology.Queue, remnant *queue.Info, g entry.GroupID) []byte {
-	if n := remnant.Messages + remnant.Delayed; n > 0 && !r.isSuperseded(ctx, q, remnant) {
-		r.Logger.Warn("a group keeps messages of a queue that another group has", "queue", q.Name, "vhost", q.Vhost, "group", g, "messages", n)
-		return ops
-	}
-	r.Logger.Info("removing what is left of a queue that another group has", "id", q.ID, "group", g)
-	// The group ignores the op if the remnant has got a message or a higher epoch meanwhile.
-	return queue.AppendVacate(ops, q.ID, max(q.Epoch, remnant.Epoch))
-}
-
-// isSuperseded reports whether a remnant is a frozen queue whose messages the queue's present group has.
-func (r *Reconciler) isSuperseded(ctx context.Context, q *topology.Queue, remnant *queue.Info) bool {
-	switch home := r.gateways.Get(q.Group); {
-	case !remnant.Frozen || home == nil:
-		return false
-	case remnant.Arriving: // It has never been served. A later epoch shows that its move was cancelled.
-		return q.Epoch > remnant.Epoch
-	default: // After a recovery, the present group may lack the queue that the topology expects there.
-		counts, err := home.Here.Count(ctx, q.ID)
-		return err == nil && counts.Number >= remnant.Epoch
-	}
 }
 
 // appendDropCopies appends the ops that free the contents which were copied to group g for moves that have ended.

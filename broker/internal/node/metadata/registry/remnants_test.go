@@ -2,6 +2,7 @@ package registry_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/storetest"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -51,7 +52,7 @@ func TestASweepRemovesAFrozenQueueOnlyAfterItsMove(t *testing.T) {
 }
 
 // A recovery from one broker may leave a topology that shows the move, and a new group that has never seen it.
-func TestASweepKeepsAFrozenQueueThatItsHomeLacks(t *testing.T) {
+func TestASweepBringsAFrozenQueueToTheHomeThatLacksIt(t *testing.T) {
 	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
 		q := handedOver(s)
 		s.Submit(q.Next, queue.AppendVacate(nil, q.ID, q.Epoch))
@@ -60,7 +61,40 @@ func TestASweepKeepsAFrozenQueueThatItsHomeLacks(t *testing.T) {
 		if expectAfterSweep(t, s, q.Next, q.ID, 0).ID != q.ID {
 			t.Error("the new group lacks the queue, want it recreated")
 		}
-		expectAfterSweep(t, s, q.Group, q.ID, 2)
+		expectAfterSweep(t, s, q.Group, q.ID, 0)
+		expectAfterSweep(t, s, q.Next, q.ID, 2)
+	})
+}
+
+// A survivor of the old group may have missed the whole move.
+func TestASweepRemovesAnUnfrozenQueueThatItsHomeHas(t *testing.T) {
+	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+		q := handedOver(s)
+		s.Submit(q.Next, queue.AppendArrived(nil, q.ID))
+		finish(s, q)
+		s.Submit(q.Group, queue.AppendCreate(queue.AppendVacate(nil, q.ID, q.Epoch), q.ID, queue.Settings{}))
+		s.PublishHere(q.Group, q.ID, nil)
+		expectAfterSweep(t, s, q.Group, q.ID, 0)
+		expectAfterSweep(t, s, q.Next, q.ID, 2)
+	})
+}
+
+// The topology of a recovered cluster may have missed the whole move.
+func TestRescuedMessagesKeepTheirDelaysAndExceedTheLimit(t *testing.T) {
+	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+		q := s.Declare("q")
+		s.Publish(q, 1)
+		s.Submit(q.Group, queue.AppendConfigure(nil, q.ID, queue.Settings{LimitsLength: true, MaxLength: 1, Overflow: queue.RejectPublish}))
+		other := 3 - q.Group
+		s.Submit(other, queue.AppendCreate(nil, q.ID, queue.Settings{}))
+		s.PublishHere(other, q.ID, nil)
+		s.PublishHere(other, q.ID, queue.AppendDelay(nil, queue.Delay{For: time.Hour}))
+		if left := expectAfterSweep(t, s, other, q.ID, 0); left.ID != 0 {
+			t.Errorf("the other group keeps %+v, want nothing", left)
+		}
+		if home, _ := s.Inspect(q.Group, q.ID); home.Messages != 2 || home.Delayed != 1 {
+			t.Errorf("BROKEN PROMISE: the queue has %d ready and %d delayed messages, want 2 and 1", home.Messages, home.Delayed)
+		}
 	})
 }
 

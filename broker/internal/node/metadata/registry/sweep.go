@@ -72,5 +72,22 @@ func (r *Reconciler) TakeLead(g *queuegroup.Group) {
 			}
 		})
 		g.Policies.Apply(all)
+		r.reconcileRecovered(g)
 	})
+}
+
+// reconcileRecovered reconciles a recovered group without waiting for two sweeps. Its survivor may have missed the end
+// of a move, and keep the queue frozen. Only unregistered queues need the second sweep.
+func (r *Reconciler) reconcileRecovered(g *queuegroup.Group) {
+	groups := r.layout.Members().Groups
+	if int(g.ID()) >= len(groups) || groups[g.ID()].Recovery.Number == 0 {
+		return
+	}
+	registered := make(map[entry.QueueID]bool)
+	r.topology.View(func(s *topology.State) {
+		for _, q := range s.Registry().Unsorted() {
+			registered[q.ID] = true
+		}
+	})
+	_, _ = r.Reconcile(r.Context, g, registered) // The sweeps complete the work.
 }

@@ -4,16 +4,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A job is a batch of dead messages that the dead-letter worker publishes. The worker may end a job and leave some
 // of the messages in their queue. Either it could not read them, or not all target queues have taken them, or they have
 // no target and the queue has the strategy at-least-once. The leader retries such "kept" messages. No client waits for
-// them. Their deaths are in the log, so the next leader finds them too.
+// them. Their deaths are in the log, so the next leader finds them too. The log also marks them as kept, because the
+// worker drops a message without a target only at its first attempt.
 
 // retryBatch is how many kept messages are retried at a time. Each retried message is written to the log of the
 // target's group, even if the target is still full and refuses it. Retrying all kept messages each time would flood
@@ -29,6 +32,7 @@ type keptMessages struct {
 	pause      time.Duration                  // the last pause, or 0 if a message was settled since
 	laterBatch int                            // where the next batch other than the oldest begins: see goOnRetrying
 	warned     [len(figures.Discarded{})]bool // the causes for which a warning was logged
+	lacks      figures.Shortage               // why the latest attempt has kept messages
 }
 
 type keptMessage struct {
@@ -44,6 +48,29 @@ func (d *Tracker) keepRemaining(l *deadLetterJobs, j *deadLetterJob) {
 		d.planRetry(l, keptBackoff.Min)
 	}
 	l.kept.messages = append(l.kept.messages, remaining...)
+	d.markKept(l.queue, remaining)
+}
+
+// markKept proposes the op that marks messages as kept, unless an earlier leader has marked them.
+func (d *Tracker) markKept(q entry.QueueID, messages []keptMessage) {
+	var unmarked []entry.Range
+	for _, m := range messages {
+		if !queue.IsKept(d.replica.State, q, m.id) {
+			unmarked = entry.AppendID(unmarked, m.id)
+		}
+	}
+	if len(unmarked) > 0 && d.replica.Topology.FormatLevel() >= topology.KeepLevel {
+		d.replica.Loop.SubmitInternal(&raftgroup.Submission{Ops: queue.AppendKeep(raftgroup.TakeOps(), q, unmarked)})
+	}
+}
+
+// isKept reports whether an attempt has left a dead message in its queue. This leader knows that of its own finished
+// jobs before the log does.
+func (d *Tracker) isKept(q entry.QueueID, id entry.MessageID, death queue.Death) bool {
+	if l := d.queues[q]; l != nil && death.Sequence > 0 && death.Sequence <= l.finished {
+		return true
+	}
+	return queue.IsKept(d.replica.State, q, id)
 }
 
 // remaining returns the messages of a job that are still in their queue, in the order of their deaths.

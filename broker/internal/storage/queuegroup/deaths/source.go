@@ -44,8 +44,9 @@ func (d *Tracker) Messages(ctx context.Context, q entry.QueueID, ranges []entry.
 		for _, r := range ranges {
 			for id := r.First; id <= r.Last; id++ {
 				if m, ok := d.replica.State.Message(q, id); ok {
+					death := d.replica.State.Death(q, id)
 					found = append(found, deadletter.Message{
-						Message: m, Death: d.replica.State.Death(q, id), Settled: settled, Annotations: d.replica.State.Annotations(q, id),
+						Message: m, Death: death, Settled: settled, IsKept: d.isKept(q, id, death), Annotations: d.replica.State.Annotations(q, id),
 					})
 				}
 			}
@@ -66,13 +67,26 @@ func (d *Tracker) CountKept(record *topology.Queue, why queue.Cause, causes figu
 	d.recorder.CountKept(causes.Sum())
 	d.replica.Loop.Call(func() {
 		l := d.queues[record.ID]
+		if l == nil {
+			return
+		}
+		if lacks := shortageOf(causes); lacks != l.kept.lacks {
+			l.kept.lacks = lacks
+			d.recorder.Changes.Note(record.ID) // Monitoring must read the new result of Tracker.Lacks.
+		}
 		for cause, n := range causes {
-			if n > 0 && l != nil && !l.kept.warned[cause] {
+			if n > 0 && !l.kept.warned[cause] {
 				l.kept.warned[cause] = true
-				// Monitoring must read the queue again, because Tracker.Lacks reports a full target from this flag.
-				d.recorder.Changes.Note(record.ID)
 				d.recorder.WarnOfDead("a queue keeps dead letters", record, why, figures.Discard(cause))
 			}
 		}
 	})
+}
+
+// shortageOf says what kept messages wait for. REQUIRES: some cause has a count.
+func shortageOf(causes figures.Discarded) figures.Shortage {
+	if causes[figures.TargetFull] == causes.Sum() {
+		return figures.LacksTargetRoom
+	}
+	return figures.LacksTarget
 }

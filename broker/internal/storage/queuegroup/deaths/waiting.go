@@ -166,16 +166,20 @@ func (d *Tracker) sourceOf(q entry.QueueID) room.Source {
 	return room.Source{Group: d.replica.ID, Queue: q}
 }
 
-// Lacks returns the resource that a queue's messages wait for on their way to other queues: memory, disk space, or a
-// free place in a full target queue.
+// Lacks returns the resource that a queue's messages wait for on their way to other queues: memory, disk space, a
+// target queue, or a free place in it.
 func (d *Tracker) Lacks(q entry.QueueID) figures.Shortage {
 	lacks := d.Room.Lacks(d.sourceOf(q))
-	// The leader warns once when a full target refuses a dead letter, and notes that in kept.warned. The flag stays
-	// set until all kept messages have left, so it also serves as the sign that they wait for a full target.
-	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil && l.kept.warned[figures.TargetFull] {
-		return figures.LacksTargetRoom
+	if l := d.queues[q]; lacks == figures.LacksNothing && l != nil {
+		return l.kept.lacks
 	}
 	return lacks
+}
+
+// AwaitsTarget reports whether a queue keeps messages until a target takes them.
+func (d *Tracker) AwaitsTarget(q entry.QueueID) bool {
+	l := d.queues[q]
+	return l != nil && l.kept.lacks != figures.LacksNothing
 }
 
 // OnWait is called when a queue has begun or has ceased to wait for room. Safe from any goroutine.

@@ -3,9 +3,8 @@
 package replica
 
 import (
-	"time"
-
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -29,6 +28,7 @@ type Replica struct {
 	Loop     *raftgroup.Loop
 	Bodies   Bodies
 	Topology Topology
+	Clock    *clustertime.Group
 
 	// The remaining fields belong to the loop's goroutine.
 	State *queue.Machine
@@ -36,27 +36,10 @@ type Replica struct {
 	Dispatcher *queue.Dispatcher
 	// OwnOps holds the ops that the group itself will propose in the next entry.
 	OwnOps []byte
-	clock  clock
 }
 
-// StartClock must be called once, before the loop runs. If wall is nil, the loop's clock serves as the wall clock.
-func (r *Replica) StartClock(wall func() time.Time) {
-	if wall == nil {
-		wall = r.Loop.Now
-	}
-	r.clock = newClock(wall, r.Loop.Now)
-}
-
-// FollowClock sets a mirror's clock from the time in the last applied entry. An old entry would set the clock too far
-// back. REQUIRES: the entry is fresh, which means that the leader of the given term has no later entry.
-func (r *Replica) FollowClock(term uint64) { r.clock.follow(term, r.State.Now()) }
-
-// WallTime reads the wall clock.
-func (r *Replica) WallTime() time.Time { return r.clock.wall() }
-
-// Time returns the group's time in Unix nanoseconds. A mirror gets an estimate. That comes from its wall clock until
-// the first call of FollowClock replaces it.
-func (r *Replica) Time() int64 { return r.clock.now(r.State.Now()) }
+// Time returns the group's time in Unix nanoseconds. A mirror gets an estimate.
+func (r *Replica) Time() int64 { return r.Clock.Now(r.State.Now()) }
 
 // ProposeOwn submits OwnOps to the loop now, instead of leaving them for the next entry. They follow the submissions
 // that are already pending, and a later call of Loop.After waits for them.

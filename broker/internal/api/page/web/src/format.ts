@@ -4,7 +4,10 @@ import { stringify } from "./json";
 const whole = new Intl.NumberFormat(undefined, { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat(undefined, { notation: "compact", maximumFractionDigits: 1 });
 
-export const count = (n: number): string => (Math.abs(n) < 1e6 ? whole.format(n) : short.format(n));
+export function count(n: number): string {
+  if (!Number.isFinite(n)) return "?"; // The API leaves out the counts of a queue whose group has no majority.
+  return Math.abs(n) < 1e6 ? whole.format(n) : short.format(n);
+}
 
 export function rate(perSecond: number | undefined): string {
   if (perSecond === undefined) return "–";
@@ -17,6 +20,7 @@ export function rate(perSecond: number | undefined): string {
 export const change = (perSecond: number): string => (perSecond > 0 ? "+" : "") + rate(perSecond).replace("-", "−");
 
 export function size(bytes: number): string {
+  if (!Number.isFinite(bytes)) return "?";
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let unit = 0;
   let n = bytes;

@@ -31,6 +31,7 @@ export interface MessageStats {
 export type Attention =
   | "unavailable"
   | "discarding"
+  | "damaged"
   | "reader_behind"
   | "broken_dead_letter_exchange"
   | "not_mirrored"
@@ -47,6 +48,7 @@ export type Attention =
   | "stalled"
   | "mqtt_limit"
   | "standby_lags"
+  | "wrong_clock"
   | "zone_risk";
 
 /** Case is a queue, a consumer, an exchange or a zone that needs attention. */
@@ -68,12 +70,14 @@ export interface Case {
   cause?: string;
   dead_letters?: boolean;
   mqtt_limit?: MqttLimit;
+  file?: string;
   reader?: string;
   missed?: number;
   age?: number;
   zone?: string;
   groups?: number[];
   broker?: string;
+  clock_ahead?: number;
 }
 
 export interface Finding {

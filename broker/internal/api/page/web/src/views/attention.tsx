@@ -16,6 +16,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   other_cluster: ["second cluster", "bad", "A listed broker belongs to another cluster"],
   stalled: ["stalled", "bad", "A broker can't keep up"],
   sick: ["sick", "warn", "A broker is very slow"],
+  damaged: ["damaged", "bad", "A disk has damaged messages, and no replica could supply them"],
   unavailable: ["unavailable", "bad", "It has no reachable leader"],
   waits_for_room: ["waits for room", "bad", "Its dead letters, or its move to another group, wait for room"],
   discarding: ["discards", "bad", "It has discarded messages in the last 15 minutes"],
@@ -31,6 +32,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   old_messages: ["old messages", "warn", "The oldest message has waited for more than an hour"],
   mqtt_limit: ["MQTT limit", "bad", "MQTT's sessions or retained messages use at least 90 % of their limit"],
   standby_lags: ["standby lags", "warn", "A promotion would lose more than a minute of messages"],
+  wrong_clock: ["wrong clock", "warn", "A broker's clock differs from the others'"],
   zone_risk: ["depends on a zone", "warn", "The loss of one zone would stop a group"],
 };
 
@@ -107,6 +109,7 @@ const shortages: Record<string, string> = {
   memory: "Its dead letters or its move wait, because a broker is low on memory.",
   disk: "Its dead letters or its move wait, because a broker is low on disk.",
   target_full: "Its dead letters wait, because a dead-letter queue is full.",
+  no_target: "Its dead letters wait, because no dead-letter exchange leads them to a queue.",
 };
 
 /** Symptom shows the figures of a case's broker. Only the cluster's view has them. */
@@ -117,10 +120,35 @@ function Symptom({ of }: { of: Case }) {
 
 const healthStory = (c: Case) => <Symptom of={c} />;
 
+const checkRights = "Check the users and their permissions: a deleted user or a withdrawn right may be back.";
+
+const lostDefinitions: Record<string, string> = {
+  change_lost: `A change of the definitions is lost. ${checkRights}`,
+  change_in_doubt: `The last changes of the definitions may be lost. ${checkRights}`,
+  queue_declared: "has lost its declaration, but not its messages. Check its arguments and bindings.",
+};
+
 /** stories describes the cases of those reasons that need more than a queue's name. */
 const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
   waits_for_room: (c) => shortages[c.cause ?? ""] ?? "Its messages wait for room.",
   discarding: (c) => `${plural(c.messages ?? 0, "message")} discarded, because ${explain(c.cause)}.`,
+  damaged: (c) => (
+    <>
+      {c.queue ? (
+        <>
+          <Subject of={c} /> {lostDefinitions[c.cause ?? ""] ?? `has lost ${plural(c.messages ?? 0, "message")}.`}
+        </>
+      ) : (
+        (lostDefinitions[c.cause ?? ""] ?? "A part of the log was unreadable, and its messages can't be counted.")
+      )}
+      {c.file && (
+        <>
+          {" The bytes are in "}
+          <code>{c.file}</code>.
+        </>
+      )}
+    </>
+  ),
   reader_behind: (c) => (
     <>
       {c.reader ? (
@@ -151,6 +179,8 @@ const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
   stalled: healthStory,
   sick: healthStory,
   standby_lags: () => "This standby is more than a minute behind, or has never been complete.",
+  wrong_clock: ({ clock_ahead = 0 }) =>
+    `Its clock is ${duration(Math.abs(clock_ahead))} ${clock_ahead > 0 ? "ahead of" : "behind"} the others'.`,
   zone_risk: ({ groups = [] }) => {
     const names = groups.map((g) => (g === 0 ? "0 (the topology)" : g));
     return `Losing this zone would stop ${names.length === 1 ? "group" : "groups"} ${names.join(", ")}.`;

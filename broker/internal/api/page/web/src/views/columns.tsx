@@ -119,7 +119,7 @@ const columns: QueueColumn[] = [
           {count(q.messages_ready)}
         </a>
       ) : (
-        count(0)
+        count(q.messages_ready)
       ),
   },
   { title: "Unacked", sort: "messages_unacknowledged", number: true, cell: (q) => count(q.messages_unacknowledged) },
@@ -145,7 +145,7 @@ const columns: QueueColumn[] = [
     wide: true,
     cell: (q) => rate(q.message_stats?.deliver_get_details?.rate),
   },
-  { title: "Consumers", sort: "consumers", number: true, medium: true, cell: (q) => count(q.consumers ?? 0) },
+  { title: "Consumers", sort: "consumers", number: true, medium: true, cell: (q) => count(q.consumers) },
   {
     title: "Oldest",
     sort: "oldest_message_age",
@@ -153,7 +153,7 @@ const columns: QueueColumn[] = [
     wide: true,
     cell: (q) => (q.messages > 0 && q.oldest_message_age > 0 ? age(q.oldest_message_age) : none),
   },
-  { title: "Size", sort: "message_bytes", number: true, wide: true, cell: (q) => size(q.message_bytes ?? 0) },
+  { title: "Size", sort: "message_bytes", number: true, wide: true, cell: (q) => size(q.message_bytes) },
 ];
 
 /** Choices holds the columns that the user has turned on or off, by title. The others follow their defaults. */

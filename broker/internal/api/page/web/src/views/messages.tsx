@@ -133,7 +133,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
       )}
       {!delayed && !found && !failure && (
         <Empty
-          title={queue.messages > 0 ? `${plural(queue.messages, "message")} in this queue.` : "This queue is empty."}
+          title={queue.messages !== 0 ? `${plural(queue.messages, "message")} in this queue.` : "This queue is empty."}
         >
           {queue.messages > 0 && "Looking at them delivers none: they stay as they are, and in their order."}
         </Empty>

@@ -11,6 +11,7 @@ const reasons: Record<string, string> = {
   over_delivery_limit: "Over the delivery limit",
   purged: "Purged",
   moved: "Moved",
+  damaged: "Damaged on disk",
   duplicate: "Duplicates dropped",
   refused: "Refused while full",
 };

@@ -1,0 +1,87 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+)
+
+// This file lets a group go on after a disk has damaged an entry that no replica can supply. If the entry was applied, the
+// state knows its messages, and the op Discard removes them. Otherwise a Tail applies the entries after it.
+//
+//	Discard  71 | 0(8) | index of the damaged entry(v)
+
+// AppendDiscard appends an op that removes an entry's messages from all queues, wherever they are in their delivery. It
+// needs format level 8.
+func AppendDiscard(dst []byte, index uint64) []byte {
+	return binary.AppendUvarint(appendOp(dst, Discard, 0), index)
+}
+
+// Holder is a queue with messages in one entry.
+type Holder struct {
+	Queue       entry.QueueID
+	Vhost, Name string
+	IDs         []entry.Range
+}
+
+// HoldersOf returns the messages that an op Discard would remove now, by ascending queue. It leaves out frozen queues,
+// which must not change until their move has ended. O(messages of the group).
+func HoldersOf(m *Machine, index uint64) (holders []Holder) {
+	for _, id := range m.queues.sortedIDs() {
+		q := m.queues.find(id)
+		if q.fence.frozen {
+			continue
+		}
+		h := Holder{Queue: id, Vhost: q.settings.Vhost, Name: q.settings.Name}
+		add := func(message uint64, r record) bool {
+			if r.index() == index {
+				h.IDs = entry.AppendID(h.IDs, entry.MessageID(message))
+			}
+			return true
+		}
+		q.messages.each(0, add)
+		if q.delayed != nil {
+			q.delayed.messages.each(0, func(message uint64, r delayedRecord) bool { return add(message, r.record) })
+		}
+		if len(h.IDs) > 0 {
+			holders = append(holders, h)
+		}
+	}
+	return holders
+}
+
+func applyDiscard(m *Machine, index uint64, fx *Effects) {
+	for _, h := range HoldersOf(m, index) {
+		q := m.queues.find(h.Queue)
+		for _, r := range h.IDs {
+			fx.Losses.damaged(q, r)
+			m.remove(q, uint64(r.First), uint64(r.Last), fx)
+			// The dispatcher learns of it as of a purge that spares all lower ids.
+			fx.Purged = append(fx.Purged, Purged{q.id, r.Last, fx.keep([]entry.Range{{Last: r.First - 1}})})
+		}
+		fx.noteRemoved(q.id, figures.Damaged, entry.Count(h.IDs))
+		m.current.touch(q, fx)
+	}
+}
+
+// damaged lists the messages of a range that an op Discard is about to remove.
+func (l *Losses) damaged(q *queueState, in entry.Range) {
+	if l == nil {
+		return
+	}
+	first := len(l.List)
+	l.purging(q, in, Loss{})
+	for i := range l.List[first:] {
+		l.List[first+i].Why = figures.Damaged
+	}
+}
+
+// NewTailAfterLoss returns a Tail for the entries that follow a lost one. The lost entry has given ids to an unknown
+// number of messages, so a later ack would name another message than it did. A Tail gives new messages ids that no
+// such ack names. This one therefore applies acks: those of earlier messages count, and later messages come again.
+func NewTailAfterLoss(m *Machine) *Tail {
+	t := NewTail(m)
+	t.appliesAcks = true
+	return t
+}
