@@ -55,12 +55,13 @@ run: build ## build and start three brokers (AMQP 5672…5674, HTTP 15672…1567
 build: ## build the static binary ./mirrormq
 	CGO_ENABLED=0 $(GO) build $(BUILD_FLAGS) $(LDFLAGS) -o $(BINARY) .
 
-# Most tests wait for timers or disks, so more of them run at once than there are cores.
-SIDE_BY_SIDE ?= -p 4 -parallel 4
+# Most tests wait for timers or disks, so more of them run at once than there are cores. The tests
+# of whole brokers need more CPU time: with four such packages on two cores, their brokers stall for seconds.
+SIDE_BY_SIDE ?= -p $(if $(filter all,$(PLAY)),3,4) -parallel 4
 # These packages take longest, so they start first.
-SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/tour ./broker ./broker/internal/simulation ./broker/tests/... ./client ./cli/internal/serve ./bench
-# `make suite NAME=system` and `make check` run these packages.
-OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./internal/lint/...
+SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/tour ./broker ./broker/tests/... ./client ./cli/internal/serve ./bench
+# The suites system, go-install and scenes, and `make check`, run these packages.
+OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./broker/internal/simulation ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
 LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsPartitioned
 # This script makes the compiler and the linker cheaper.
