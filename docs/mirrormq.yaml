@@ -129,8 +129,9 @@ data: /var/lib/mirrormq
 #guest-password: guest
 #no-guest: false
 
-# Let guest log in from other hosts.
+# Let guest log in from other hosts, or only from those of this machine's own private networks.
 #remote-guest: false
+#nearby-guest: false
 
 # Vhosts, users, queues and policies in RabbitMQ's export format: a file, or a directory of .json
 # files. Missing objects are created, and a changed file is applied again. Use the same file on all
@@ -163,7 +164,7 @@ data: /var/lib/mirrormq
 # ---- Limits
 
 # Publishers wait while the broker uses more than this share of the machine's memory, or this
-# size, or while less than disk-free-limit is free on its disk.
+# size, or while less than disk-free-limit is free on one of its disks.
 #memory-high-watermark: 0.4
 #disk-free-limit: 512MiB
 
