@@ -186,6 +186,9 @@ const DelayQueueLevel = 8
 // OwedRetainedLevel is the format level from which an MQTT subscription notes that it owes retained messages.
 const OwedRetainedLevel = 8
 
+// UnackedLevel is the format level from which unacked messages forbid a deletion with if-empty.
+const UnackedLevel = 8
+
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -27,6 +28,18 @@ func TestASealedQueueRefusesEachCondition(t *testing.T) {
 	b1.expectDeletion(conditions{ifEmpty: true}, gateway.ErrNotEmpty)
 	b1.submit(queue.AppendUnseal(nil, linkQueue, 6))
 	b1.expectDeletion(conditions{ifUnused: true, ifEmpty: true}, nil)
+}
+
+// A broker of release 0.7.0 may report a no-ack message as written only after its client has asked for the deletion.
+func TestUnackedMessagesForbidADeletionOnceAllBrokersAreUpgraded(t *testing.T) {
+	for level, want := range map[uint64]error{topology.UnackedLevel - 1: nil, topology.UnackedLevel: gateway.ErrNotEmpty} {
+		u, b1, b2 := newLeaderWithTwoPeers(t)
+		u.raiseFormatLevel(level)
+		u.publish(1)
+		b2.consume(2)
+		u.run()
+		b1.expectDeletion(conditions{ifEmpty: true}, want)
+	}
 }
 
 // Regression: the queue ended with its messages under the connected consumer of a paused broker.

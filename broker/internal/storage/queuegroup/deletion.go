@@ -77,11 +77,22 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 	return nil
 }
 
-// hasMessages reports whether a queue has ready or unacked messages. Unlike in RabbitMQ, both forbid a deletion with
-// if-empty. A message doesn't count once it is acked or dropped, although the op that removes it may still be waiting.
+// hasMessages reports whether a queue has messages that forbid a deletion with if-empty.
 func (d *Deletions) hasMessages(q entry.QueueID) bool {
 	dispatcher := d.replica.Dispatcher
-	return dispatcher.Ready(q) > 0 || dispatcher.Unacked(q) > entry.Count(queue.Leaving(dispatcher, q))
+	return dispatcher.Ready(q) > 0 || dispatcher.Unacked(q) > entry.Count(d.dispensable(q))
+}
+
+// dispensable returns the messages that don't forbid a deletion with if-empty. Those are acked or dropped, and only
+// await the op that removes them. Unlike in RabbitMQ, unacked messages forbid the deletion.
+//
+// That rule needs all brokers. One of release 0.7.0 lets a client's deletion overtake its report of the no-ack messages
+// that the client has got, so those may still count as unacked here.
+func (d *Deletions) dispensable(q entry.QueueID) []entry.Range {
+	if d.replica.Topology.FormatLevel() < topology.UnackedLevel {
+		return d.replica.Dispatcher.NotReady(q)
+	}
+	return queue.Leaving(d.replica.Dispatcher, q)
 }
 
 // proposeDeletion submits the op that deletes a queue, and replies with the number of ready messages that were
@@ -108,7 +119,7 @@ func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*g
 	s := &raftgroup.Submission{Done: answer, OnApplied: []func(){func() { d.endPending(q) }}}
 	if ifEmpty {
 		// The log doesn't know which messages are about to leave, so the op lists those.
-		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, queue.Leaving(d.replica.Dispatcher, q))
+		s.Ops = queue.AppendDeleteEmpty(raftgroup.TakeOps(), q, d.dispensable(q))
 	} else {
 		s.Ops = queue.AppendDelete(raftgroup.TakeOps(), q, false)
 	}
