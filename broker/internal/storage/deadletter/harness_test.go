@@ -186,3 +186,5 @@ func (u *workerTest) FormatLevel() (level uint64) {
 	u.View(func(state *topology.State) { level = state.FormatLevel() })
 	return level
 }
+
+func (*workerTest) AutoDeleted(_ entry.QueueID, _ topology.Fence, then func()) { then() }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -70,7 +71,7 @@ func partingOf(m *gateway.Message) parting {
 //     consumerWait (awaitConsumer). A new leader, and a group that creates or configures the queue, use watchQueue.
 //  2. noteConsumer removes the timer if a new consumer comes.
 //  3. deleteUnconsumed proposes the deletion once the timer is due, and mayEnd allows it.
-//  4. When the group has deleted the queue, Metadata.LastConsumerGone removes it from the topology.
+//  4. When the group has deleted the queue, Metadata.AutoDeleted removes it from the topology.
 type autoDelete struct {
 	replica     *replica.Replica
 	recorder    *counting.Recorder
@@ -192,20 +193,22 @@ func (a *autoDelete) deleteUnconsumed() {
 		// deletion removes the timer.
 		a.unconsumed.checkAt(q, now.Add(consumerWait))
 		info, _ := a.replica.State.Queue(q.id)
-		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) { a.unregister(q, &info) })
+		var fence topology.Fence
+		a.replica.Topology.View(func(s *topology.State) { fence = s.RepairFence() })
+		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) { a.unregister(q, &info, fence) })
 	}
 }
 
 // unregister removes a queue from the topology, after the group has deleted it.
-func (a *autoDelete) unregister(q *expiringQueue, info *queue.Info) {
+func (a *autoDelete) unregister(q *expiringQueue, info *queue.Info, fence topology.Fence) {
 	if q.ended != nil { // The last consumer's client waits: see endNow.
-		a.metadata.LastConsumerGone(q.id, q.ended)
+		a.metadata.AutoDeleted(q.id, fence, q.ended)
 		return
 	}
 	a.replica.Loop.Logger().Warn("an auto-delete queue has ended, because no new consumer has come",
 		"vhost", info.Settings.Vhost, "queue", info.Settings.Name,
 		"waited", consumerWait, "messages", info.Messages+info.Delayed)
-	a.metadata.LastConsumerGone(q.id, func() {})
+	a.metadata.AutoDeleted(q.id, fence, func() {})
 }
 
 // mayEnd reports whether a queue without consumers can be deleted now. The deletion must wait for the queue's dead

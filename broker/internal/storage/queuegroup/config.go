@@ -93,10 +93,12 @@ type Metadata interface {
 	Settings(*topology.Queue) queue.Settings
 	// TakeLead is called when this broker begins to lead the group, before the group serves gateways.
 	TakeLead(*Group)
-	// LastConsumerGone is called when a queue has lost its last consumer. It deletes an auto-delete queue from the
-	// topology, and then calls the callback. For any other queue, it calls the callback at once. If an auto-delete
-	// queue is on disk, the group has already deleted it from its own state.
+	// LastConsumerGone is called when a queue has lost its last consumer. It deletes an auto-delete queue in memory,
+	// and then calls the callback. For any other queue, it calls the callback at once.
 	LastConsumerGone(q entry.QueueID, then func())
+	// AutoDeleted is called after the group has deleted a stored auto-delete queue. It unregisters the queue, and then
+	// calls the callback. The fence is the topology's repair fence from before the deletion.
+	AutoDeleted(q entry.QueueID, fence topology.Fence, then func())
 	// Expired is called after the group has deleted an unused queue.
 	Expired(entry.QueueID)
 	// Deleted is called after the group has deleted a queue for a client.

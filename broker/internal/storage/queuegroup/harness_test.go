@@ -33,7 +33,7 @@ type fakeBroker struct {
 	topology *topology.State
 	living   []string
 	members  []string
-	orphaned int // calls of LastConsumerGone
+	orphaned int // calls of LastConsumerGone and AutoDeleted
 }
 
 func (b *fakeBroker) View(f func(*topology.State))                  { f(b.topology) }
@@ -41,6 +41,10 @@ func (b *fakeBroker) LastConsumerGone(_ entry.QueueID, then func()) { b.orphaned
 func (*fakeBroker) TakeLead(*Group)                                 {}
 func (*fakeBroker) Expired(entry.QueueID)                           {}
 func (*fakeBroker) Deleted(entry.QueueID)                           {}
+
+func (b *fakeBroker) AutoDeleted(q entry.QueueID, _ topology.Fence, then func()) {
+	b.LastConsumerGone(q, then)
+}
 
 // link is a function that acts as a gateway.Remote. It is called with each message, and always
 // reports that it has room for more.

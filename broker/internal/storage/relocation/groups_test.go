@@ -111,3 +111,5 @@ func (f fixedTopology) FormatLevel() (level uint64) {
 	f.View(func(state *topology.State) { level = state.FormatLevel() })
 	return level
 }
+
+func (fixedTopology) AutoDeleted(_ entry.QueueID, _ topology.Fence, then func()) { then() }

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -21,13 +22,40 @@ const autoDeleteTimeout = time.Second
 // maxAbandoned limits the number of deletions that keep running after autoDeleteTimeout.
 const maxAbandoned = 4096
 
-// LastConsumerGone deletes an auto-delete queue that has lost its last consumer. The callback runs
+// LastConsumerGone deletes an auto-delete queue in memory that has lost its last consumer. The callback runs
 // when the queue is deleted, or after autoDeleteTimeout.
 //
-// If the queue is in memory, this method deletes it. A stored queue has already been deleted by its group's leader, so
-// this method only unregisters it. It must not ask the group to delete a stored queue. Such a request could reach a
-// later leader, which may still have the queue, and keep it so that the consumer can reconnect.
+// It leaves a stored queue to its group's leader. A request to delete that could reach a later leader, which keeps the
+// queue so that the consumer can reconnect.
 func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
+	e.endAutoDelete(id, then, func(ctx context.Context, q *topology.Queue) error {
+		if !q.InMemory() {
+			return nil
+		}
+		// Delete the queue only if it is unused, but even if it has messages.
+		_, err := e.deleter.deleteQueue(ctx, q, true, false)
+		return err
+	})
+}
+
+// AutoDeleted unregisters a stored auto-delete queue that its group has deleted. The fence is from before that
+// deletion. The callback runs as that of LastConsumerGone.
+//
+// While the fence holds, AutoDeleted doesn't ask the group. That request would wait for the hold of a move, and the
+// hold waits for the reply to the last consumer.
+func (e *Expiries) AutoDeleted(id entry.QueueID, fence topology.Fence, then func()) {
+	e.endAutoDelete(id, then, func(ctx context.Context, q *topology.Queue) error {
+		if err := e.removals.unregister(ctx, q, fence); err != nil || e.topology.QueueByID(id) == nil {
+			return err
+		}
+		// The Reconciler has assumed a crash, and has recreated the queue. It stays only if clients have used it since.
+		_, err := e.deleter.deleteQueue(ctx, q, true, true)
+		return err
+	})
+}
+
+// endAutoDelete runs the function "end" in the background, if the queue is registered as auto-delete.
+func (e *Expiries) endAutoDelete(id entry.QueueID, then func(), end func(context.Context, *topology.Queue) error) {
 	then = sync.OnceFunc(then)
 	spawned := e.Spawn(func() {
 		defer then()
@@ -48,13 +76,7 @@ func (e *Expiries) LastConsumerGone(id entry.QueueID, then func()) {
 			context.AfterFunc(ctx, func() { e.abandoned.Add(-1) })
 		})
 		defer timeout.Stop()
-		var err error
-		if q.InMemory() {
-			// Delete the queue only if it is unused, but even if it has messages.
-			_, err = e.deleter.deleteQueue(ctx, q, true, false)
-		} else {
-			err = e.removals.unregisterMissing(ctx, q)
-		}
+		err := end(ctx, q)
 		// An AMQP error is a refusal, for example because the queue has a consumer again. That needs no warning.
 		var refusal *amqp.Error
 		if err != nil && e.Context.Err() == nil && !errors.As(err, &refusal) {

@@ -22,11 +22,11 @@ import (
 //
 //	event at the leader                             method            it unregisters the queue
 //	the group has deleted a queue for x-expires     Expired           at once
-//	an auto-delete queue has lost its consumers     LastConsumerGone  at once: see auto_delete.go
+//	the group has deleted an auto-delete queue      AutoDeleted       at once: see auto_delete.go
 //	the group has deleted a queue for a client      Deleted           after removalTimeout, if still needed
 //	this broker begins to lead (TakeLead)           finishExpiries    if the previous leader has not done so
 //
-// In each case, Removals first asks the group whether it still lacks the queue.
+// Without a fence from before the deletion, Removals first asks the group whether it still lacks the queue.
 type Expiries struct {
 	base.Runtime
 	topology Topology

@@ -52,6 +52,42 @@ func TestOnlyAQueueThatItsGroupLacksIsUnregistered(t *testing.T) {
 	})
 }
 
+// autoDeleted returns an auto-delete queue that its group has just deleted, and the fence from before that.
+func autoDeleted(t *testing.T, s *storetest.Store) (q *topology.Queue, fence topology.Fence) {
+	t.Helper()
+	q, _, err := s.Declarer.DeclareQueue(t.Context(), topology.Queue{Vhost: "/", Name: "q", Durable: true, AutoDelete: true, Type: "classic"})
+	testsupport.Must(t, err)
+	s.View(func(state *topology.State) { fence = state.RepairFence() })
+	s.Submit(q.Group, queue.AppendDelete(nil, q.ID, false))
+	return q, fence
+}
+
+func TestAnAutoDeletionDoesNotWaitForTheHoldOfAMove(t *testing.T) {
+	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+		q, fence := autoDeleted(t, s)
+		s.SetMove(q.ID, topology.Move{To: q.Group%2 + 1})
+		s.Step(q.ID, topology.Home{Group: q.Group, Next: q.Group%2 + 1})
+		synctest.Wait()
+		s.Expiries.AutoDeleted(q.ID, fence, func() {})
+		expectQueue(t, s, q, false)
+	})
+}
+
+func TestAnAutoDeletionEndsARecreatedQueueUnlessThatIsInUse(t *testing.T) {
+	for _, isUsed := range []bool{false, true} {
+		storetest.Run(t, func(t *testing.T, s *storetest.Store) {
+			q, fence := autoDeleted(t, s)
+			_, err := s.Reconciler.Reconcile(t.Context(), s.Groups.Get(q.Group), nil)
+			testsupport.Must(t, err)
+			if isUsed {
+				s.Publish(q, 1)
+			}
+			s.Expiries.AutoDeleted(q.ID, fence, func() {})
+			expectQueue(t, s, q, isUsed)
+		})
+	}
+}
+
 func TestALateExpiryKeepsARecreatedQueue(t *testing.T) {
 	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
 		q := s.Declare("q")
