@@ -8,6 +8,7 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -101,4 +102,31 @@ func TestANewBindingGetsAMessageThatEntersTheHistoryAfterTheBind(t *testing.T) {
 		c.Bind("own", "", "own")
 		c.ExpectQueue("own", "old a b c d")
 	})
+}
+
+func TestAQueueThatIsBoundToAHistoryDuringADelayGetsTheMessageOnce(t *testing.T) {
+	t.Parallel()
+	for kind, arguments := range map[string]amqp091.Table{"x-recent-history": nil, "x-delayed-message": {"x-delayed-type": "x-recent-history"}} {
+		t.Run(kind, func(t *testing.T) {
+			b, c := bt.StartWithClient(t)
+			bt.Must(t, c.ExchangeDeclare("news", kind, true, false, false, false, arguments))
+			join := func(queue string) {
+				c.Declare(queue, nil)
+				c.Bind(queue, "", "news")
+			}
+			release := func(queue string) {
+				bt.Request(t, b, bt.Guest, "POST", "queues/%2F/"+queue+"/delayed/release", `{"all":true}`, 200)
+			}
+			join("before")
+			c.PublishAll("news", "", amqp091.Publishing{Body: []byte("late"), Headers: amqp091.Table{"x-delay": int32(86_400_000)}})
+			join("during")
+			release("before")
+			release("amq.delayed.news")
+			wait.For(t, "the due message to be passed on", func() bool { return c.Messages("amq.delayed.news") == 0 })
+			join("after")
+			for _, queue := range []string{"before", "during", "after"} {
+				c.ExpectQueue(queue, "late")
+			}
+		})
+	}
 }

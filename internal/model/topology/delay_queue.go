@@ -15,6 +15,9 @@ import (
 // exchange that was declared as delaying also keeps the message in its delay queue, and routes it again when it is due,
 // to the queues that don't have it yet.
 //
+// An exchange with a history does the same, and its history is a late queue. A bind copies only the messages that are
+// due, so a queue that is bound during the delay would miss a message that waits in the history.
+//
 // The delay queue is an ordinary durable queue, whose messages expire as soon as they are due. The dead-letter worker
 // then passes them on, once and in order. Like a history queue, it is hidden, and ends with its exchange. The first
 // publish that needs it declares it.
@@ -28,12 +31,15 @@ const (
 func (q *Queue) IsDelayQueue() bool { return strings.HasPrefix(q.Name, delayPrefix) }
 
 // isLate reports whether a delaying exchange routes to q only when a message is due. An exclusive queue is never durable.
-func isLate(q *Queue) bool { return q.IsStream() || !q.Durable || q.AutoDelete }
+func isLate(q *Queue) bool { return q.IsStream() || !q.Durable || q.AutoDelete || q.IsHistory() }
 
-// delayQueueName returns "" for an exchange that has no delay queue. An exchange that keeps a history or drops
-// duplicates has none, because it must see a message only once.
+// HoldsDelayed reports whether the exchange's kind asks for a delay queue.
+func (e *Exchange) HoldsDelayed() bool { return e.Delays() || e.EffectiveKind() == RecentHistoryKind }
+
+// delayQueueName returns "" for an exchange that has no delay queue. An exchange that drops duplicates has none, because
+// it must see a message only once.
 func delayQueueName(e *Exchange) string {
-	if !e.Delays() || e.EffectiveKind() == RecentHistoryKind || deduplicationOf(e) != nil {
+	if !e.HoldsDelayed() || deduplicationOf(e) != nil {
 		return ""
 	}
 	sum := sha256.Sum256([]byte(e.Name)) // The prefix and the exchange's name together might exceed 255 bytes.

@@ -91,8 +91,10 @@ func (h *vhost) removeExchange(x *exchange, fx *Effects) {
 		h.federated.noteExchange(x, nil) // Without policies, x is no longer listed as federated.
 		h.size -= x.size()
 		fx.ExchangesDeleted = append(fx.ExchangesDeleted, &x.Exchange)
-		if q := h.queues[x.history+x.delayQueue]; q != nil { // At most one of the names is set.
-			h.removeQueue(q, fx)
+		for _, name := range [...]string{x.history, x.delayQueue} {
+			if q := h.queues[name]; q != nil {
+				h.removeQueue(q, fx)
+			}
 		}
 		// Remove the bindings from x at their destinations. x's own routing index goes away with x.
 		for _, b := range x.out {

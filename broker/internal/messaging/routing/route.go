@@ -13,7 +13,7 @@ type Route struct {
 	Exchange, Key []byte
 	Targets       []Target
 	Fanout        uint64 // the number of queues
-	Movable       int    // the number of queues that can be relocated: those on disk
+	Movable       int    // the number of queues on disk
 	// Varies says that each message needs a route of its own, for example because of its headers. Targets is then empty.
 	Varies bool
 	// Deduplicated is an encoded op, or nil if the route passes no deduplicating exchange. The queues behind such an
@@ -31,7 +31,7 @@ type Route struct {
 	history *rerouting // nil unless one of the queues is a history
 
 	basis       topology.Basis // the parts of the topology that the route depends on
-	delays      bool           // the exchange was declared as delaying
+	delays      bool           // the exchange holds delayed messages
 	isOfMessage bool           // the route was computed for one message, and is not cached
 	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
 	// group still accepts publishes for it. A publish by an outdated route would then reach the old queue without an

@@ -260,7 +260,7 @@ func (rt *Router) findQueues(r *Route, name string, m topology.Message, find Fin
 			return refusal
 		}
 		r.ExchangeType = countedTypeOf(x)
-		r.delays = x.Delays()
+		r.delays = x.HoldsDelayed()
 		rt.queues, varies, routeErr = find(s, rt.Vhost, r.Exchange, m, rt.queues[:0])
 		return nil
 	})
@@ -278,7 +278,7 @@ func (rt *Router) addQueue(r *Route, q *topology.Queue) error {
 	// The arrival becomes part of an idempotent producer's name, so that a retry reaches a relocated queue. It is 0
 	// unless the queue was relocated at an old format level: see Target.Arrival.
 	quorum, arrival := rt.Broker.Quorums.Load().OfQueue(q), q.PlaceBeforeEpochs().Arrival
-	if q.Group < entry.Volatile { // Only a queue on disk can be relocated.
+	if !q.InMemory() {
 		r.Movable++
 	}
 	isHistory := q.IsHistory()
