@@ -28,6 +28,7 @@ func (b *Broker) startMoves() {
 		Bodies: func(ctx context.Context) grouping.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 	}
 	b.life.Run(mover.Run)
+	b.life.Run(b.metadata.Storer.Run)
 }
 
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
@@ -70,6 +71,9 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		b.member.Wake() // b.member retries the alignment in the background.
 	}
 	if err := waiter.awaitLeaders(ctx); err != nil {
+		return err
+	}
+	if err := retryOnTimeout(func() error { return b.metadata.Declarer.StoreDurableQueues(ctx) }); err != nil {
 		return err
 	}
 	// Delete the in-memory queues that remain from earlier runs of this broker, and from the

@@ -35,7 +35,7 @@ type transaction struct {
 	returns     []byte // the encoded returns of unroutable mandatory publishes
 	bytes       int    // memory that the publishes will need in their groups; counts toward Config.MaxHeld
 	relocations uint64 // value of Metadata.Relocations before the first publish
-	fansOut     bool   // some publish is routed to more than one relocatable queue: see copyForRelocatedQueues
+	fansOut     bool   // some publish is routed to more than one queue: see copyForRelocatedQueues
 	carriesAcks bool   // there is one part, with acks that its group applies only if it stores the publishes
 	acksFollow  bool   // acks wait for the publishes: see takeDependent and Channel.PrecedeAcks
 	// fewestGroups is the smallest number of groups that one publish goes to, among the publishes that go to several.
@@ -140,8 +140,8 @@ func (tx *transaction) noteRoute(in *incoming, r *routing.Route) {
 		tx.relocations = r.Relocations
 	}
 	tx.unproved.Add(in.Unproved)
-	tx.fansOut = tx.fansOut || r.Movable > 1
 	groups := len(r.Targets)
+	tx.fansOut = tx.fansOut || groups > 1 || (groups == 1 && len(r.Targets[0].Queues) > 1)
 	if groups > 1 && (tx.fewestGroups == 0 || groups < tx.fewestGroups) {
 		tx.fewestGroups = groups
 	}

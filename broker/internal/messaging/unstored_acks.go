@@ -35,7 +35,7 @@ type unstoredAcks struct {
 // pending acks for this queue. Streams and in-memory queues don't count. It must precede appendOps, which takes
 // those acks.
 func (s *channelQueue) appendAcker(ackers []*Channel) []*Channel {
-	if len(s.acked) == 0 || s.stream != nil || s.buffer.id >= entry.Volatile {
+	if len(s.acked) == 0 || s.stream != nil || (s.buffer.id >= entry.Volatile && !s.hasMoved()) {
 		return ackers
 	}
 	s.channel.out.acks.inFlight.Add(1)

@@ -320,6 +320,9 @@ func (w *writer) content(d *delivery) (content entry.Content, err error) {
 		return entry.Content{}, log.ErrNotFound
 	}
 	content, err = w.storedContent(d)
+	if w.hasLeftMemory(d) { // The read may have failed, or have found another message.
+		content, err = entry.Content{}, log.ErrNotFound
+	}
 	for errors.Is(err, log.ErrNotFound) && w.locate(d) {
 		content, err = w.storedContent(d)
 	}

@@ -27,6 +27,15 @@ func (w *writer) shownTo(to *consumer, content entry.Content) entry.Content {
 	return content
 }
 
+// hasLeftMemory reports whether a delivery refers to a broker's memory, and a replicated group has its queue by now. The
+// queue then outlives that broker's process, so no end of the queue sets consumer.lostBodies.
+func (w *writer) hasLeftMemory(d *delivery) bool {
+	if d.group < entry.Volatile || !d.to.channelQueue.hasMoved() {
+		return false
+	}
+	return !w.service.routing.CurrentRecord(d.to.queue).EndsWithBroker()
+}
+
 // locate points a delivery at another place of its body, and reports whether there is one. A delivery may wait for a
 // slow client until its queue has moved, and the old group has dropped the body.
 func (w *writer) locate(d *delivery) (found bool) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"strings"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -95,7 +94,7 @@ func TestADurableAutoDeleteQueueMovesWithItsConsumer(t *testing.T) {
 	client.ExpectQueue("waiting", "a b")
 }
 
-func TestAPolicyMirrorsOnlyNewQueuesThatHoldNoReplies(t *testing.T) {
+func TestAPolicyMirrorsTheQueuesThatHoldNoReplies(t *testing.T) {
 	t.Parallel()
 	b, c := bt.StartWithClient(t)
 	declareWith(c, "earlier", false, false)
@@ -103,47 +102,31 @@ func TestAPolicyMirrorsOnlyNewQueuesThatHoldNoReplies(t *testing.T) {
 	bt.Request(t, b, bt.Guest, "POST", "definitions", definitions, http.StatusNoContent)
 	bt.ValueOf[amqp091.Queue](t)(c.QueueDeclare("exclusive", true, false, true, false, nil))
 	want := map[string]bool{
-		"earlier": false, "imported": true, "exclusive": false, declareWith(c, "later", false, false): true,
+		"earlier": true, "imported": true, "exclusive": false, declareWith(c, "later", false, false): true,
 		declareWith(c, "", false, false): false, declareWith(c, "reply", false, true): false,
 	}
+	wait.For(t, "the earlier queue to be stored", func() bool { return bt.GroupOf(t, b, "earlier") < entry.Volatile })
 	expectStored(t, b, want)
 	bt.Request(t, b, bt.Guest, "DELETE", "policies/%2F/ha", "", http.StatusNoContent)
 	want[declareWith(c, "last", false, false)] = false
 	expectStored(t, b, want)
 }
 
-func TestAQueueThatIsOlderThanItsPolicyDoesNotLookMirrored(t *testing.T) {
+func TestAQueueThatStaysInMemoryDoesNotLookMirrored(t *testing.T) {
 	t.Parallel()
 	b, c := bt.StartWithClient(t)
-	declareWith(c, "earlier", false, false)
-	declareWith(c, "limited", false, false)
+	declareWith(c, "reply", false, true)
+	declareWith(c, "limited", false, true)
 	const withLimit = `{"pattern":"^limited$","priority":1,"definition":{"ha-mode":"all","max-length":5}}`
 	bt.Request(t, b, bt.Guest, "PUT", "policies/%2F/ha", mirrorAll, http.StatusCreated)
 	bt.Request(t, b, bt.Guest, "PUT", "policies/%2F/limit", withLimit, http.StatusCreated)
 	declareWith(c, "later", false, false)
-	declareWith(c, "reply", false, true)
-	for name, want := range map[string]string{"earlier": " map[]", "reply": " map[]", "limited": "limit map[max-length:5]", "later": "ha map[ha-mode:all]"} {
+	for name, want := range map[string]string{"reply": " map[]", "limited": "limit map[max-length:5]", "later": "ha map[ha-mode:all]"} {
 		q := bt.Get[apitypes.Queue](t, b, "queues/%2F/"+name)
 		if got := fmt.Sprint(*cmp.Or(q.Policy, new("")), " ", q.Effective); got != want {
 			t.Errorf("queue %s shows the policy %q, want %q", name, got, want)
 		}
 	}
-
-	awaitNamed := func(want string) {
-		wait.For(t, "the queues that need attention to be "+want, func() bool {
-			var got []string
-			for _, finding := range bt.Get[[]apitypes.Attention](t, b, "attention") {
-				for _, c := range finding.Cases {
-					got = append(got, finding.Reason+" "+c.Queue)
-				}
-			}
-			return strings.Join(got, ", ") == want
-		})
-	}
-	awaitNamed("not_mirrored earlier, not_mirrored limited")
-	bt.ValueOf[int](t)(c.QueueDelete("earlier", false, true, false))
-	expectStored(t, b, map[string]bool{declareWith(c, "earlier", false, false): true})
-	awaitNamed("not_mirrored limited")
 }
 
 func TestABackupHasDurableAutoDeleteAndMirroredQueues(t *testing.T) {

@@ -4,14 +4,11 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // startShell starts a broker, and returns a function that runs a command line against it.
@@ -197,26 +194,4 @@ func TestCommandsForMessagesTakeAVhost(t *testing.T) {
 	wantField(t, run("purge q --json --vhost a/b,c"), "message_count", "1")
 	run("purge q").Want(t, exit.NotFound)
 	run("purge q --vhost=").Want(t, exit.Usage, "--vhost is empty")
-}
-
-func TestEachViewNamesAQueueThatAPolicyCanNotMirror(t *testing.T) {
-	run := startShell(t)
-	_, channel := clitest.Connect(t, os.Getenv("MIRRORMQ_URL"))
-	for _, name := range []string{"jobs.old", "other"} {
-		_, err := channel.QueueDeclare(name, false, false, false, false, nil)
-		testsupport.Must(t, err)
-	}
-	const named, remedy = "ha-mode has no effect on 1 queue (jobs.old)", "declare it again"
-	run("policy set ha ^jobs --arg ha-mode=all").Want(t, exit.OK, named, remedy)
-	run(`rabbitmqctl set_policy ha ^jobs {"ha-mode":"all"}`).Want(t, exit.OK, named, remedy)
-	if shown := run("queue show jobs.old").Want(t, exit.OK).Stdout; !strings.Contains(shown, "not mirrored") || !strings.Contains(shown, remedy) {
-		t.Errorf("queue show prints %q, want it to say that the queue is not mirrored, and what to do", shown)
-	}
-	wait.For(t, "status to name the queue", func() bool {
-		status := run("status").Stdout
-		return strings.Contains(status, "queue 'jobs.old' in vhost '/' is not mirrored") && strings.Contains(status, remedy)
-	})
-	if shown := run("queue show other").Stdout; strings.Contains(shown, "not mirrored") {
-		t.Errorf("queue show prints %q, want no complaint about a queue without the policy", shown)
-	}
 }

@@ -110,9 +110,6 @@ func (v *watchedStatus) alarms() []pictureLine {
 	for _, line := range describeQueues(v.raw.WaitsForRoom, maxWatchedLinks) {
 		alarm("%s", line)
 	}
-	for _, line := range describeQueues(v.raw.NotMirrored, maxWatchedLinks) {
-		alarm("%s", line)
-	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)
 	}

@@ -80,8 +80,7 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 	if remedy && !p.Operator { // An operator policy is only meant as an upper bound.
 		lines = append(lines, "to get rid of a queue's argument, "+ReplaceHint)
 	}
-	unmirrored, err := p.unmirrored(ctx, a, definition)
-	return append(lines, unmirrored...), err
+	return lines, nil
 }
 
 // objects returns the policy's queues or exchanges. It asks for none if they have no argument for any of its keys.

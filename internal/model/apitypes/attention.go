@@ -8,7 +8,6 @@ const (
 	ReasonDiscarding     = "discarding"     // rejected, expired or surplus messages reach no dead-letter queue
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
-	ReasonNotMirrored    = "not_mirrored"    // the queue is in memory, and older than the policy that would mirror it
 	ReasonNearLimit      = "near_limit"      // the queue has reached 90 % of its limit on messages or bytes
 	ReasonUnroutable     = "unroutable"      // the only reason that concerns exchanges
 	ReasonStuckConsumers = "stuck_consumers" // a consumer holds messages, and has long settled none
@@ -22,9 +21,6 @@ const (
 	ReasonWrongClock     = "wrong_clock"   // concerns a broker
 	ReasonOtherCluster   = "other_cluster" // also concerns the cluster
 )
-
-// NotMirroredAdvice tells the operator what to do about a queue with ReasonNotMirrored.
-const NotMirroredAdvice = "The queue is in one broker's memory, and is lost with that broker. Empty it, delete it, and declare it again: the new one is replicated."
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
 type Attention struct {

@@ -271,7 +271,7 @@ func placement() []Argument {
 		Choices:        []string{"all", "exactly", "nodes"},
 		OperatorPolicy: true, PolicyRefusal: notValid + "ha-mode value",
 		Title: "Mirroring mode",
-		Help:  "New queues that are not durable are stored and replicated too, except those of replies and subscriptions. --copies sets the number of replicas.",
+		Help:  "Queues that are not durable are stored and replicated too, except those of replies and subscriptions. --copies sets the number of replicas.",
 	}, {
 		Name: "x-hash-on", Exchange: "x-consistent-hash", Kind: Text,
 		Title: "Hashed header (LavinMQ)", Help: "This is LavinMQ's name for hash-header.",

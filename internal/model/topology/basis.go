@@ -23,7 +23,7 @@ type stamp = atomic.Uint64
 // raise no stamp at all.
 func stampsItsChanges(o op) bool {
 	switch o.(type) {
-	case declareQueue, deleteQueue, deleteOwned, bind, unbind, declareExchange, deleteExchange:
+	case declareQueue, deleteQueue, deleteLostQueue, deleteOwned, bind, unbind, declareExchange, deleteExchange:
 		return true
 	}
 	return false

@@ -122,6 +122,7 @@ import (
 //	    the note in an MQTT subscription that it owes retained messages
 //	    on external NATS, subjects of the cluster's own, and the header Mirrormq-Cluster
 //	    the op queue.Discard, and the request for a damaged entry (gateway.NewFetchEntry)
+//	    moves out of a broker's memory, AppendDeleteLostQueue, and Unmirrored in AppendDeclareQueue
 const FormatLevel = 8
 
 // LowestLevel is the lowest format level that this release writes. It is the highest level of the previous release.
@@ -155,6 +156,9 @@ const MendLevel = 8
 
 // MoveLevel is the format level from which a queue's contents are copied before the queue changes its group: see Move.
 const MoveLevel = 7
+
+// StoreLevel is the format level from which a queue may move from a broker's memory to a replicated group.
+const StoreLevel = 8
 
 // RisingOffsetLevel is the format level from which a named reader's offset may have queue.KnownTurn.OnlyRises.
 const RisingOffsetLevel = 8

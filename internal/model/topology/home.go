@@ -112,10 +112,15 @@ func (o relocationStep) apply(s *State, fx *Effects) OpResult {
 }
 
 // rehome replaces a queue's record by its copy q, with another Home. It refuses the topology's group as a target,
-// and it refuses the groups of in-memory queues, whose ids begin at entry.Volatile.
+// and a step into a broker's memory.
 func (s *State) rehome(old, q *Queue, to Home, fx *Effects) OpResult {
-	if to.Group == entry.Topology || old.Group >= entry.Volatile || to.Group >= entry.Volatile {
+	mustStay := old.InMemory() && (old.Exclusive || s.formatLevel < StoreLevel)
+	entersMemory := to.Group >= entry.Volatile && to.Group != old.Group
+	if to.Group == entry.Topology || mustStay || entersMemory {
 		return OpResult{Code: Invalid, Name: old.Name}
+	}
+	if to.Group < entry.Volatile {
+		q.Broker, q.Boot = "", 0
 	}
 	q.Group, q.Next, q.Former = to.Group, to.Next, to.Former
 	if q.Group != old.Group && s.formatLevel >= arrivalLevel {

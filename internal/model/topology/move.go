@@ -17,6 +17,8 @@ import (
 //	{Group: B}            {}                    B serves the queue
 //
 // The first two steps each begin a new epoch. A hold can be cancelled only until the third step.
+//
+// From StoreLevel on, A may be a broker's group in memory. Until the third step, the queue still ends with that broker.
 type Move struct {
 	To         entry.GroupID // 0 unless the queue is moving
 	HandedOver bool

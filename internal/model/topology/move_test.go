@@ -127,3 +127,36 @@ func TestALongReasonForGivingUpIsCut(t *testing.T) {
 		t.Errorf("the record keeps %d bytes, want %d", got, maxFailure)
 	}
 }
+
+func TestAQueueInMemoryEndsWithItsBrokerUntilItIsHandedOver(t *testing.T) {
+	steps := []moveStep{moveSteps["begin"], toHome(Home{Group: entry.Volatile, Next: 2}), moveSteps["hand over"], moveSteps["finish"]}
+	for taken, want := range []Code{OK, OK, OK, InUse, InUse} {
+		d := newDriver(t)
+		d.do(AppendRaiseFormatLevel(nil, StoreLevel))
+		q := d.declare(Queue{Name: "q", Group: entry.Volatile, Broker: "b1", Boot: 1})
+		for i, step := range steps[:taken] {
+			if q = d.do(step(q, q.Epoch)).Queue; q == nil {
+				t.Fatalf("step %d is refused, want it taken", i)
+			}
+		}
+		d.restart()
+		if got := d.state.QueueByID(q.ID); got.Home() != q.Home() || got.Move != q.Move || (got.Broker != "") != got.InMemory() {
+			t.Errorf("after %d steps a checkpoint gives %+v, want %+v, with a broker only while it is in memory", taken, got, q)
+		}
+		expectCode(t, "a late deletion", d.do(AppendDeleteLostQueue(nil, q, StoreLevel)), want)
+	}
+}
+
+func TestSomeQueuesStayInMemory(t *testing.T) {
+	d := newDriver(t)
+	d.do(AppendRaiseFormatLevel(nil, StoreLevel-1))
+	d.expectCode(moveSteps["begin"](d.declare(Queue{Name: "early", Group: entry.Volatile}), 0), Invalid)
+	d.do(AppendRaiseFormatLevel(nil, StoreLevel))
+	d.expectCode(moveSteps["begin"](d.declare(Queue{Name: "owned", Group: entry.Volatile, Exclusive: true, Owner: "c"}), 0), Invalid)
+	d.expectCode(toHome(Home{Group: entry.Volatile})(d.queue("stored"), 0), Invalid)
+	q := d.declare(Queue{Name: "subscription", Group: entry.Volatile, Mirroring: Unmirrored})
+	d.restart()
+	if got := d.state.QueueByID(q.ID).Mirroring; got != Unmirrored {
+		t.Errorf("a checkpoint gives the subscription's queue the mirroring %d, want Unmirrored", got)
+	}
+}

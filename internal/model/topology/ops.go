@@ -78,6 +78,7 @@ const (
 	opSetAdmission       opCode = 66
 	opNextRepairEpoch    opCode = 67
 	opSetMove            opCode = 68
+	opDeleteLostQueue    opCode = 69
 )
 
 // op is one change, decoded.
@@ -153,6 +154,8 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opDeleteSharedQueue:
 		return deleteSharedQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}
+	case opDeleteLostQueue:
+		return deleteLostQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}
 	case opPutPolicy:
 		return putPolicy{parsePolicy(r)}
 	case opDeletePolicy:
@@ -215,7 +218,11 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 func parseDeclareQueue(r *varint.Reader) op {
 	q := &Queue{ID: entry.QueueID(r.Uint64()), Group: entry.GroupID(r.Uvarint())}
 	q.Vhost, q.Name = r.Text(), r.Text()
-	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete)
+	var isUnmirrored bool
+	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete, &isUnmirrored)
+	if isUnmirrored {
+		q.Mirroring = Unmirrored
+	}
 	q.Owner, q.Broker, q.Boot = r.Text(), r.Text(), r.Uvarint()
 	q.Type, q.AckQuorum = r.Text(), r.Text()
 	q.Arguments = parseTable(r)
@@ -257,11 +264,12 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 
 // AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The function returns an
 // error if the arguments can't be encoded, as AppendDeclareExchange does.
+// REQUIRES: q is not Unmirrored below StoreLevel.
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))
 	d = varint.AppendBytes(varint.AppendBytes(d, q.Vhost), q.Name)
-	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete)
+	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete, q.Mirroring == Unmirrored)
 	d = binary.AppendUvarint(varint.AppendBytes(varint.AppendBytes(d, q.Owner), q.Broker), q.Boot)
 	d = varint.AppendBytes(varint.AppendBytes(d, q.Type), q.AckQuorum)
 	return appendTable(dst, d, q.Arguments)

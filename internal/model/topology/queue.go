@@ -35,8 +35,8 @@ type Queue struct {
 	// does the same.
 	Durable, Exclusive, AutoDelete bool
 	// Mirroring lets a declaration choose whether a non-durable queue is replicated on disk, or lives in one
-	// broker's memory. The declaring broker uses the field to choose Group. No op encodes it, so it is zero in the
-	// registry.
+	// broker's memory. The declaring broker uses the field to choose Group. The registry keeps only the value
+	// Unmirrored, from StoreLevel on.
 	Mirroring Mirroring
 	// Owner is the id of the connection that owns an exclusive queue.
 	Owner string

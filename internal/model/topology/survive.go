@@ -12,7 +12,7 @@ import (
 func (s *State) Survive(members *memberlist.Members) {
 	fx := new(Effects)
 	for _, q := range s.registry.All() {
-		if q.InMemory() {
+		if q.EndsWithBroker() {
 			s.carryOut(deleteQueue{q.Vhost, q.Name, q.ID}, fx)
 		}
 	}
@@ -38,10 +38,10 @@ func (s *State) Revive(q *Queue, g entry.GroupID) *Queue {
 	if s.vhosts[q.Vhost] == nil {
 		s.addVhost(Vhost{Name: q.Vhost})
 	}
-	revived := *q
-	revived.Group, revived.Next, revived.Former = g, 0, 0
-	s.addQueue(s.vhosts[q.Vhost], &revived, new(Effects))
-	return &revived
+	revived := q.withoutPlace()
+	revived.Group = g
+	s.addQueue(s.vhosts[q.Vhost], revived, new(Effects))
+	return revived
 }
 
 // Settle ends a queue's relocation, if any, and records that the given group has the queue.

@@ -95,6 +95,7 @@ type Store struct {
 	registry.Jobs
 	Relocator *grouping.Relocator
 	Spreader  *grouping.Spreader
+	Storer    *grouping.Storer
 	Flushes   *Flushes
 	Histories *Histories
 	Limits    *Limits

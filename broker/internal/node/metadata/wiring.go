@@ -48,9 +48,11 @@ func (m *Store) openFreshness(runtime base.Runtime) {
 
 // openRegistry creates the jobs that declare and delete queues.
 func (m *Store) openRegistry(runtime base.Runtime) {
+	assigner := grouping.NewAssigner(m, m.Gateways, m.Layout, m.Cluster.Peers.Missing)
+	m.Storer = &grouping.Storer{Assigner: assigner, Boot: m.Boot, FormatLevel: m.FormatLevel} // openRelocations completes it.
 	m.Jobs = registry.New(registry.Config{
 		Runtime: runtime, Topology: m, Journal: m.Journal, Observer: m.Observer, Layout: m.Layout,
-		Assigner: grouping.NewAssigner(m, m.Gateways, m.Layout, m.Cluster.Peers.Missing),
+		Assigner: assigner, Storer: m.Storer,
 		Gateways: m.Gateways, Groups: m.Groups, Counters: m.Counters, Boot: m.Boot, Defaults: m.Defaults,
 		MQTTLimits: m.MQTTLimits(), AwaitRoom: m.Limits.awaitRoom, Leads: m.Leads, Room: m.Room,
 	})
@@ -72,6 +74,7 @@ func (m *Store) openRelocations(runtime base.Runtime) {
 		Context: m.Context, Logger: m.Logger, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
 		Missing: m.Cluster.Peers.Missing, Unflushed: m.Cluster.Applied.Unflushed, DiskRooms: m.DiskRooms, BrokersOf: m.Layout.BrokersOf,
 	}}
+	m.Storer.Relocator = m.Relocator
 	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}
 }
 

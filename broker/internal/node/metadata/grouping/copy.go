@@ -1,6 +1,7 @@
 package grouping
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,7 +171,7 @@ func (c *copier) copyPage(ctx context.Context, in entry.Range) (next entry.Messa
 // The old group may still deliver the message to a link, whose destination recognizes a repeat by the group and the
 // session of the message's entry. So the copy gets those as its origin.
 func (c *copier) add(m queue.Message) error {
-	session, err := c.bodies.Session(c.queue.Group, m.Ref)
+	origin, err := c.originOf(m)
 	var content entry.Content
 	if err == nil {
 		content, err = c.bodies.Content(c.queue.Group, m.Ref)
@@ -181,9 +182,7 @@ func (c *copier) add(m queue.Message) error {
 	if err != nil {
 		return err
 	}
-	if session != 0 && content.Origin == (entry.Origin{}) {
-		content.Origin = entry.Origin{Group: c.queue.Group, Session: session}
-	}
+	content.Origin = cmp.Or(content.Origin, origin)
 	if c.ops == nil {
 		c.ops = raftgroup.TakeOps()
 	}
@@ -192,6 +191,18 @@ func (c *copier) add(m queue.Message) error {
 	c.ops = queue.AppendCopy(c.ops, c.queue.ID, c.epoch, m.ID, size)
 	c.ops = append(entry.AppendContentHead(c.ops, content.Exchange, content.RoutingKey, properties), content.Body...)
 	return nil
+}
+
+// originOf returns a message's origin in the old group, or the zero value if the message has no identity there.
+func (c *copier) originOf(m queue.Message) (entry.Origin, error) {
+	if c.queue.InMemory() { // An identity from such a group has no session.
+		return entry.Origin{Group: c.queue.Group}, nil
+	}
+	session, err := c.bodies.Session(c.queue.Group, m.Ref)
+	if session == 0 {
+		return entry.Origin{}, err
+	}
+	return entry.Origin{Group: c.queue.Group, Session: session}, err
 }
 
 // submit sends the collected ops to the new group. It fails if the move has ended, or takes room that is short.

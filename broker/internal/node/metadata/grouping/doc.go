@@ -1,5 +1,6 @@
 // Package grouping decides which group has a queue. The Assigner chooses the group of a new queue. The Relocator
-// takes queues to another group, when an operator asks for it or when the Spreader evens out the groups.
+// takes queues to another group, when an operator asks for it, when the Spreader evens out the groups, or when the
+// Storer finds a queue in memory that a policy mirrors.
 //
 // # A move
 //
@@ -33,6 +34,9 @@
 //
 // No wait can cover a broker that was removed while it was partitioned. So A remembers each queue that has moved away,
 // and refuses late publishes to it.
+//
+// A may be a broker's group in memory. If that broker is lost before step 5, the queue ends with it, like any queue in
+// memory. From step 5 on the topology refuses that deletion, and B goes on alone.
 //
 // The alternative was to hand the queue over first, and to copy afterwards. But then B would have to deliver, expire and
 // dead-letter messages whose bodies it lacks, and a move could not be cancelled. The price of copying first is that a move

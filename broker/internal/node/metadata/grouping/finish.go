@@ -41,6 +41,9 @@ func (m *Mover) finish(ctx context.Context, q *topology.Queue) error {
 		return err
 	}
 	m.Logger.Info("a queue has moved", "queue", q.Name, "vhost", q.Vhost, "from", q.Group, "to", q.Move.To)
+	if q.InMemory() { // Its broker's Storer drops the frozen queue.
+		return nil
+	}
 	// A broker that doesn't know of the end yet shows the old group's figures. If one stays behind, or this op is lost,
 	// registry.Reconciler removes the frozen queue later.
 	if m.AwaitFlushed(ctx, index) {

@@ -58,8 +58,8 @@ type RelocatorConfig struct {
 type Relocator struct{ RelocatorConfig }
 
 // RelocateQueues moves queues to the given group, and returns those that have arrived. It skips streams, and queues that
-// are in memory, are moving elsewhere, are deleted meanwhile, are already at the destination, or don't fit there.
-// If any queue has arrived, there is no error.
+// are moving elsewhere, are deleted meanwhile, are already at the destination, or don't fit there.
+// If any queue has arrived, there is no error. Only the Storer may pass a queue that is in memory.
 //
 // Errors: ErrNotNow; ErrUnderWay if ctx ends after the moves have begun.
 func (r *Relocator) RelocateQueues(ctx context.Context, ids []entry.QueueID, to entry.GroupID) (arrived []entry.QueueID, err error) {
@@ -109,7 +109,7 @@ func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.Gro
 		switch {
 		case q != nil && q.Move.To == to:
 			moving = append(moving, id)
-		case q == nil || q.Group == to || q.InMemory() || q.IsStream() || q.IsMoving():
+		case q == nil || q.Group == to || q.IsStream() || q.IsMoving():
 		default:
 			if err := r.mayBegin(q, to); err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrNotNow, err)

@@ -227,9 +227,9 @@ func surpluses(counts []int, movable [][]*topology.Queue) []int {
 	}
 }
 
-// staysInItsGroup reports whether spreading leaves a queue alone. Streams and queues in memory can't be relocated. A
-// "client-local" queue has asked for a leader on the broker that declared it, and another group may have another
-// leader.
+// staysInItsGroup reports whether spreading leaves a queue alone. Streams can't move, and queues in memory count
+// in no group. A "client-local" queue has asked for a leader on the broker that declared it, and another group may have
+// another leader.
 func staysInItsGroup(q *topology.Queue) bool {
 	return q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local"
 }

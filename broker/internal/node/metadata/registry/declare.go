@@ -95,7 +95,11 @@ func (d *Declarer) DeclareQueueWithin(ctx context.Context, limits mqttstate.Limi
 // register enters a queue into the topology. The result's Queue is the queue that has the name afterwards, or nil.
 // A failed fence is reported as Exists, so that the caller either finds another client's queue or tries again.
 func (d *Declarer) register(ctx context.Context, wanted *topology.Queue, fence topology.Fence, limits mqttstate.Limits) (topology.OpResult, error) {
-	ops, err := topology.AppendDeclareQueue(fencedOps(fence), wanted)
+	record := *wanted
+	if d.topology.FormatLevel() < topology.StoreLevel { // Release 0.7.0 can't read this field.
+		record.Mirroring = topology.ByPolicy
+	}
+	ops, err := topology.AppendDeclareQueue(fencedOps(fence), &record)
 	if err != nil {
 		return topology.OpResult{}, err
 	}

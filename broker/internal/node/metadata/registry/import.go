@@ -125,3 +125,40 @@ func (d *Declarer) eachPart(queues []*topology.Queue, fn func(entry.GroupID, []*
 	}
 	return nil
 }
+
+// StoreDurableQueues gives a replicated group to the durable auto-delete queues that release 0.5.0 or an older one has
+// registered in a broker's memory. Their messages have ended with that release's process, but they keep their bindings.
+// Like any stored auto-delete queue after a restart, each then waits for a consumer.
+//
+// Below topology.StoreLevel it does nothing, so those queues end as in their own release.
+func (d *Declarer) StoreDurableQueues(ctx context.Context) error {
+	var former, stored []*topology.Queue
+	d.topology.View(func(s *topology.State) {
+		for _, q := range s.Registry().Unsorted() {
+			if q.InMemory() && q.Durable && s.FormatLevel() >= topology.StoreLevel {
+				former, stored = append(former, q), append(stored, new(*q))
+			}
+		}
+	})
+	if len(former) == 0 {
+		return nil
+	}
+	d.assigner.AssignAll(stored)
+	err := d.eachPart(stored, func(group entry.GroupID, part []*topology.Queue) error {
+		ops := raftgroup.TakeOps()
+		for _, q := range part {
+			ops = queue.AppendNoteConsumer(queue.AppendCreate(ops, q.ID, d.defaults.Settings(q)), q.ID)
+		}
+		_, err := d.gateways.Get(group).SubmitAndWait(ctx, ops)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	// If another starting broker has been faster, its step counts, and the Reconciler removes this broker's queue.
+	ops := raftgroup.TakeOps()
+	for i, q := range former {
+		ops = topology.AppendRelocationStep(ops, q.ID, q.Epoch, q.Home(), stored[i].Home())
+	}
+	return d.topology.Record(ctx, ops)
+}

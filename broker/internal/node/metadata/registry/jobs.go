@@ -22,6 +22,7 @@ import (
 type Topology interface {
 	View(func(*topology.State))
 	Version() uint64
+	FormatLevel() uint64
 	Queue(vhost, name string) *topology.Queue
 	QueueByID(entry.QueueID) *topology.Queue
 	Holds(topology.Fence) bool
@@ -52,6 +53,7 @@ type Config struct {
 	Observer Observer
 	Layout   *placement.Layout
 	Assigner *grouping.Assigner
+	Storer   *grouping.Storer
 	// Gateways holds the gateway to every group. Groups holds this broker's replicas of groups.
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
@@ -88,7 +90,7 @@ type Jobs struct {
 func New(c Config) Jobs {
 	var j Jobs
 	j.Contents = &Contents{topology: c.Topology, gateways: c.Gateways, journal: c.Journal}
-	j.Policies = &Policies{groups: c.Groups, defaults: c.Defaults, observer: c.Observer, logger: c.Logger}
+	j.Policies = &Policies{groups: c.Groups, storer: c.Storer, defaults: c.Defaults, observer: c.Observer, logger: c.Logger}
 	j.Declarer = &Declarer{
 		topology: c.Topology, gateways: c.Gateways, layout: c.Layout, boot: c.Boot, assigner: c.Assigner, policies: j.Policies,
 		defaults: c.Defaults, mqttLimits: c.MQTTLimits, awaitRoom: c.AwaitRoom, counters: c.Counters,

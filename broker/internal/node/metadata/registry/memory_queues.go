@@ -34,11 +34,13 @@ func (m *MemoryQueues) DeleteLostQueues(ctx context.Context, group entry.GroupID
 	return m.deleteMemoryQueues(ctx, group, topology.TermFence(term), isLost)
 }
 
-// deleteMemoryQueues unregisters the chosen queues of a group while the fence holds. It costs O(all queues), unless
-// the group has none.
+// deleteMemoryQueues unregisters the chosen queues of a group while the fence holds. The topology keeps those that a
+// move has handed over. It costs O(all queues), unless the group has none.
 func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.GroupID, fence topology.Fence, isLost func(*topology.Queue) bool) error {
 	var gone []*topology.Queue
+	var level uint64
 	m.topology.View(func(s *topology.State) {
+		level = s.FormatLevel()
 		if s.Registry().QueuesIn(group) > 0 {
 			gone = slices.DeleteFunc(s.Registry().All(), func(q *topology.Queue) bool { return q.Group != group || !isLost(q) })
 		}
@@ -46,7 +48,7 @@ func (m *MemoryQueues) deleteMemoryQueues(ctx context.Context, group entry.Group
 	for part := range slices.Chunk(gone, maxUnregistered) {
 		ops := fencedOps(fence)
 		for _, q := range part {
-			ops = topology.AppendDeleteQueue(ops, q.Vhost, q.Name, q.ID)
+			ops = topology.AppendDeleteLostQueue(ops, q, level)
 		}
 		// Don't retry in the background: the broker may reconnect meanwhile, and must then keep its queues.
 		if err := m.topology.Record(because(ctx, journal.ViaBroker), ops); err != nil {
@@ -74,9 +76,16 @@ func (m *MemoryQueues) GiveUpIfEmpty(group entry.GroupID) (isEmpty bool) {
 	return isEmpty
 }
 
-// Count returns the number of a group's queues.
+// Count returns the number of a group's queues that end with their broker.
 func (m *MemoryQueues) Count(group entry.GroupID) (n int) {
-	m.topology.View(func(s *topology.State) { n = s.Registry().QueuesIn(group) })
+	m.topology.View(func(s *topology.State) {
+		n = s.Registry().QueuesIn(group)
+		for _, q := range s.Registry().Relocating() {
+			if q.Group == group && !q.EndsWithBroker() {
+				n--
+			}
+		}
+	})
 	return n
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -18,6 +19,7 @@ import (
 // those settings when the topology changes. The Reconciler repeats that after an election, and once a minute.
 type Policies struct {
 	groups   *base.Table[entry.GroupID, *queuegroup.Group]
+	storer   *grouping.Storer
 	defaults queueargs.Defaults
 	observer Observer
 	logger   *slog.Logger
@@ -26,6 +28,7 @@ type Policies struct {
 // Apply applies the queues' current policy settings in the groups that this broker leads.
 func (p *Policies) Apply(queues []*topology.Queue) {
 	p.observer.OnPolicies(queues)
+	p.storer.Note(queues)
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
 		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {

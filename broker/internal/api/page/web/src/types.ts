@@ -34,7 +34,6 @@ export type Attention =
   | "damaged"
   | "reader_behind"
   | "broken_dead_letter_exchange"
-  | "not_mirrored"
   | "waits_for_room"
   | "near_limit"
   | "unroutable"
