@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
+
 
 func TestLeaderQuorumConfirmsAndMayLoseUnreplicatedMessages(t *testing.T) {
 	t.Parallel()
@@ -58,7 +60,9 @@ func TestLeaderQuorumStopsConfirmingWithoutMajority(t *testing.T) {
 	c.Eventually("the leader to notice that its mirrors are lost", func() bool {
 		hears := make(chan bool, 1)
 		g := c.Brokers[leader].Groups().Get(bt.FirstGroup)
-		g.Loop().Call(func() { hears <- g.Node().HeardFromMajority() })
+		g.Loop().Call(func() {
+			hears <- slices.ContainsFunc(g.Node().Mirrors(nil), func(m replicate.Mirror) bool { return m.Heard })
+		})
 		return !<-hears
 	})
 	p.Publish("", "weak", "waits")

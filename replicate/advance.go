@@ -14,7 +14,7 @@ import (
 // have three kinds of recipients:
 //
 //	recipient                message            handled by   which
-//	another member           any                send         gives it to the Transport
+//	another member           any                outbox       gives it to the Transport
 //	raft.LocalAppendThread   MsgStorageAppend   write        hands entries, term and vote to the log
 //	raft.LocalApplyThread    MsgStorageApply    apply        gives committed entries to the state machine
 //
@@ -23,7 +23,7 @@ import (
 // Each of those two messages carries "responses": messages that may be released only when its work is done. A
 // mirror's ack for new entries is such a response. It takes this path:
 //
-//  1. write puts the responses into the queue n.writes, and calls Log.Append.
+//  1. write gives the responses to the logWriter, which queues them and calls Log.Append.
 //  2. The log reports the finished write through Config.Notify, and the owner calls Completed.
 //  3. Completed takes the responses from the queue, and deliver puts the ack into the outbox.
 //  4. The next Advance sends it.
@@ -42,7 +42,7 @@ type Apply func(term, index uint64, payload []byte) error
 // can handle ticks and messages first. Otherwise any remaining work waits for the log,
 // another member or a tick. If the callback returns an error, the Node fails.
 //
-// REQUIRES: the callback calls no method of the Node except SendCommits, ShareSyncs and VoterCount.
+// REQUIRES: the callback calls no method of the Node except VoterCount, Outbox.SendCommits and Outbox.ShareSyncs.
 func (n *Node) Advance(apply Apply) (more bool, err error) {
 	if n.err != nil {
 		return false, n.err
@@ -56,7 +56,7 @@ func (n *Node) Advance(apply Apply) (more bool, err error) {
 	// In the first Advance, a group's only member elects itself, unless it lacks entries that it once
 	// acknowledged (see Config.Promised).
 	n.started = true
-	if n.storage.members.sole(n.config.ID) && !n.LacksPromised() {
+	if n.storage.members.sole(n.id) && !n.promise.isLacking() {
 		n.dirty = true
 		if err := n.raft.Campaign(); err != nil {
 			return false, n.fail(err)
@@ -75,7 +75,7 @@ func (n *Node) handleReadies(apply Apply) (more bool, err error) {
 		// and return an index that is too low.
 		mayStop := !n.storage.members.AutoLeave
 		if hasAppliedEnough && mayStop && n.raft.HasReady() {
-			n.send()
+			n.outbox.send()
 			return true, nil
 		}
 		ready, ok := n.ready()
@@ -86,8 +86,8 @@ func (n *Node) handleReadies(apply Apply) (more bool, err error) {
 			return false, n.fail(err)
 		}
 	}
-	n.send()
-	n.shareSyncs() // A leader tells some mirrors of its latest fsync: see shared_sync.go.
+	n.outbox.send()
+	n.outbox.reportSyncs()
 	return false, nil
 }
 
@@ -118,7 +118,7 @@ func (n *Node) Completed(c Completion) {
 	}
 	defer n.recoverRaft(&n.err)
 	for {
-		responses, ok := n.writes.pop(c.sequence)
+		responses, ok := n.writer.pending.pop(c.sequence)
 		if !ok {
 			return
 		}
@@ -131,7 +131,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 	if s := ready.SoftState; s != nil {
 		n.setRole(roleOf(s.RaftState), s.Lead)
 	}
-	n.readStates = append(n.readStates, ready.ReadStates...)
+	n.reads.answered = append(n.reads.answered, ready.ReadStates...)
 	if s := ready.HardState; s != nil {
 		n.hardState = HardState{Term: s.GetTerm(), Vote: s.GetVote(), Commit: s.GetCommit()}
 	}
@@ -140,7 +140,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 	for _, m := range ready.Messages {
 		switch m.GetTo() {
 		case raft.LocalAppendThread:
-			n.send()
+			n.outbox.send()
 			if err := n.write(m); err != nil {
 				return err
 			}
@@ -149,7 +149,7 @@ func (n *Node) handle(ready raft.Ready, apply Apply) error {
 				return err
 			}
 		default:
-			n.outbox = append(n.outbox, m)
+			n.outbox.add(m)
 		}
 	}
 	return nil
@@ -164,26 +164,15 @@ func (n *Node) setRole(role Role, leader uint64) {
 	n.role, n.leader = role, leader
 	n.uncommitted, n.proposed, n.proposedEarly = 0, 0, 0
 	n.transferred = false
-	n.sharing = nil
-	clear(n.snapshots)
-	clear(n.delayedAppends)
-	clear(n.heartbeatMatch)
-	n.lazyMirrors = n.lazyMirrors[:0]
-	n.released = n.released[:0]
-	n.storage.feeds, n.readStates = nil, nil
+	n.outbox.forgetMirrors()
+	clear(n.transfers.sending)
+	n.storage.pacer.feeds = nil
+	n.reads.answered = nil
 	if role == Leader {
 		// The log may hold a membership change that an earlier leader has proposed. So assume that its last
 		// entry is one.
-		n.membersChangedAt = max(n.membersChangedAt, n.storage.terms.last)
+		n.changes.at = max(n.changes.at, n.storage.terms.last)
 	}
-}
-
-// logWrite holds the data of one Log.Append.
-type logWrite struct {
-	number  uint64
-	entries []Entry
-	state   *HardState
-	early   bool // the log may report this write before its fsync: see MarkEarly
 }
 
 // write hands a MsgStorageAppend to the log. The message's content decides what its responses wait for:
@@ -193,24 +182,21 @@ type logWrite struct {
 //	a new term or vote        with any entries          the write's fsync
 //	only entries              yes                       the write's fsync, unless the write is early (MarkEarly)
 //	only a new commit index   with a later write        the writes that are already pending, if any
-//
-// For each new entry, write also updates the Node's own picture of the log: the Ring, the sizes, the terms and the
-// landmarks.
 func (n *Node) write(m *raftpb.Message) error {
 	if n.hidden != nil && (len(m.GetEntries()) > 0 || !raft.IsEmptySnap(m.GetSnapshot())) {
 		n.hidden = nil
-		if err := n.config.KeepPromise(n.config.Promised); err != nil {
+		if err := n.config.KeepPromise(n.promise.end); err != nil {
 			return err
 		}
 	}
 	if s := m.GetSnapshot(); !raft.IsEmptySnap(s) {
 		n.adopt(s)
 	}
-	current := n.stateToLog()
-	newTermOrVote := current.Term != n.loggedState.Term || current.Vote != n.loggedState.Vote
+	current := n.fence.stateToLog()
+	newTermOrVote := n.writer.changesTermOrVote(current)
 	if len(m.GetEntries()) == 0 && !newTermOrVote {
 		// If no earlier write is pending, the responses have nothing to wait for.
-		if !n.writes.attachToNewest(m.GetResponses()) {
+		if !n.writer.pending.attachToNewest(m.GetResponses()) {
 			n.deliver(m.GetResponses())
 		}
 		return nil
@@ -219,14 +205,12 @@ func (n *Node) write(m *raftpb.Message) error {
 
 	// Propose has told its callers the indexes of n.proposed entries. If the log ends at 40 and n.proposed is 2, they
 	// were told 41 and 42, so this write must end at 42.
-	expected := n.storage.terms.last + n.proposed
+	expected := n.lastProposed()
 	entries := make([]Entry, len(m.GetEntries()))
 	for i, e := range m.GetEntries() {
 		entries[i] = toLog(e)
-		n.ring.put(e)
-		n.sizes.append(e.GetIndex(), len(e.GetData()))
-		n.storage.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
-		n.noteStored(e) // The entry may be a landmark: see landmark.go.
+		n.storage.append(e)
+		n.landmarks.noteStored(e)
 	}
 	if last := n.storage.terms.last; n.proposed > 0 && last != expected {
 		return fmt.Errorf("raft appended up to index %d, but Propose predicted index %d", last, expected)
@@ -235,12 +219,7 @@ func (n *Node) write(m *raftpb.Message) error {
 	// An early write may be reported before its fsync. A new term or vote must always wait for the fsync.
 	early := !newTermOrVote && n.isEarly(entries)
 	n.proposed, n.proposedEarly = 0, 0
-	var state *HardState
-	if n.loggedState != current {
-		state = n.noteLogged(current)
-	}
-	number := n.writes.push(entries, m.GetResponses())
-	n.append(logWrite{number: number, entries: entries, state: state, early: early})
+	n.writer.write(entries, current, m.GetResponses(), early)
 	return nil
 }
 
@@ -250,27 +229,6 @@ func withoutStaleAcks(responses []*raftpb.Message, term uint64) []*raftpb.Messag
 	return slices.DeleteFunc(responses, func(r *raftpb.Message) bool {
 		return r.GetType() == raftpb.MsgAppResp && r.GetTerm() < term
 	})
-}
-
-// append gives a write to the log, or queues it while a checkpoint is being installed.
-func (n *Node) append(w logWrite) {
-	if n.installing != 0 {
-		n.queuedWrites = append(n.queuedWrites, w)
-		return
-	}
-	completion := Completion{Group: n.config.Group, sequence: w.number}
-	notify := n.config.Notify
-	done := func(err error) {
-		completion.Err = err
-		notify(completion)
-	}
-	if w.early {
-		if log, ok := n.config.Log.(EarlyLog); ok {
-			log.AppendEarly(n.config.Group, w.entries, w.state, done)
-			return
-		}
-	}
-	n.config.Log.Append(n.config.Group, w.entries, w.state, done)
 }
 
 // apply applies the committed entries of a MsgStorageApply.
@@ -300,36 +258,12 @@ func (n *Node) apply(m *raftpb.Message, apply Apply) error {
 // to the outbox.
 func (n *Node) deliver(messages []*raftpb.Message) {
 	for _, m := range messages {
-		if m.GetTo() != n.config.ID {
-			n.outbox = append(n.outbox, m)
+		if m.GetTo() != n.id {
+			n.outbox.add(m)
 			continue
 		}
 		// The error is ignored: raft returns an error if this member was removed from the group.
 		_ = n.raft.Step(m)
 		n.dirty = true
 	}
-}
-
-// send gives the messages in the outbox to the Transport. It leaves out duplicate responses and needless
-// heartbeats, and holds back appends that can be delayed.
-func (n *Node) send() {
-	// If a snapshot was installed while no leader was known, raft's answer to the snapshot has no recipient.
-	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool {
-		return m.GetTo() == raft.None || n.isDuplicateAck(m) || n.isNeedlessHeartbeat(m)
-	})
-	n.delayAppends()
-	// Each tick sets releaseDue, which ends all delays. n.released collects the appends whose delay has ended.
-	if n.releaseDue {
-		n.releaseDue = false
-		n.released = n.delayedAppends.take(n.released, func(*raftpb.Message) bool { return true })
-	}
-	n.outbox = append(n.outbox, n.released...)
-	clear(n.released)
-	n.released = n.released[:0]
-	if len(n.outbox) == 0 {
-		return
-	}
-	n.config.Transport.Send(n.outbox)
-	clear(n.outbox)
-	n.outbox = n.outbox[:0]
 }

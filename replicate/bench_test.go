@@ -107,8 +107,8 @@ func BenchmarkEntryRaftAlone(b *testing.B) {
 			}}); err != nil {
 				b.Fatal(err)
 			}
-			config := Config{ID: 1, MaxApply: 4 << 20, MaxMessage: 1 << 20, MaxInflight: 1 << 20}
-			node, err := raft.NewRawNode(config.raft(storage, raftLogger{slog.New(slog.DiscardHandler)}))
+			config := Config{ID: 1, MaxApply: 4 << 20, MaxMessage: 1 << 20, MaxInflight: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+			node, err := raft.NewRawNode(config.raft(storage))
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -44,4 +44,4 @@ func (b *Budget) share(own int64) int64 {
 // except for a small remainder. It evicts nothing if the group has been busy since that call,
 // because each lagging consumer would then read the evicted entries from disk. If the result is
 // true, call ForgetRecent again in a few seconds. If it is false, wait until Config.OnRecent is called.
-func (n *Node) ForgetRecent() (more bool) { return n.ring.forget(n.applied.Index) }
+func (n *Node) ForgetRecent() (more bool) { return n.storage.ring.forget(n.applied.Index) }

@@ -29,7 +29,7 @@ func TestOnlyMirrorsThatAcknowledgeEntriesGetNoHeartbeats(t *testing.T) {
 		}
 		s.exchange(among)
 	}
-	leader.node.ExpectQuorum(QuorumAll)
+	leader.node.Outbox().ExpectQuorum(QuorumAll)
 	for range 2 * leaseTicks {
 		s.put("to both")
 		s.exchange(nil)

@@ -14,33 +14,24 @@ var ErrMessage = errors.New("replicate: invalid message")
 // terms and indexes without checking for an overflow.
 const maxNumber = 1 << 62
 
-// check validates a message from another broker before raft sees it. raft trusts its input, and
-// panics if a message is inconsistent with itself or with the local log.
-func (n *Node) check(m *raftpb.Message) error {
+// checkMessage validates a message from another broker before raft sees it. raft trusts its input, and panics if a
+// message is inconsistent with itself, or with the local log. checkForLoss looks for the latter.
+func checkMessage(m *raftpb.Message, self uint64) error {
 	switch {
 	case m == nil:
 		return fmt.Errorf("%w: the message is nil", ErrMessage)
-	case m.GetTo() != n.config.ID:
-		return fmt.Errorf("%w: the recipient is member %x, but this is member %x", ErrMessage, m.GetTo(), n.config.ID)
-	case m.GetFrom() == 0 || m.GetFrom() == n.config.ID:
+	case m.GetTo() != self:
+		return fmt.Errorf("%w: the recipient is member %x, but this is member %x", ErrMessage, m.GetTo(), self)
+	case m.GetFrom() == 0 || m.GetFrom() == self:
 		return fmt.Errorf("%w: the sender %x is zero or this member itself", ErrMessage, m.GetFrom())
 	case m.GetTerm() == 0:
 		return fmt.Errorf("%w: the term is missing", ErrMessage)
 	case max(m.GetTerm(), m.GetIndex(), m.GetRejectHint()) > maxNumber:
 		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
 	}
-	// checkCommitted, checkAck and checkHeartbeat compare the message with the local log. They fail the Node if the
-	// message proves that acknowledged entries were lost: see lost.go.
 	switch m.GetType() {
 	case raftpb.MsgApp:
-		if err := checkEntries(m); err != nil {
-			return err
-		}
-		return n.checkCommitted(m)
-	case raftpb.MsgAppResp:
-		return n.checkAck(m)
-	case raftpb.MsgHeartbeat:
-		return n.checkHeartbeat(m)
+		return checkEntries(m)
 	case raftpb.MsgHeartbeatResp:
 		// A context is empty, or the 8-byte number of a ReadIndex request, or unsolicitedContext, which marks a
 		// response that a mirror has sent without a heartbeat (AskLeader).

@@ -146,13 +146,13 @@ func TestLeaderCountsItsOwnDiskOnlyAfterASync(t *testing.T) {
 		t.Fatalf("the status is %+v, want a leader with writes in flight", s)
 	}
 	// Members 3, 4 and 5 have all entries. On member 2's own disk, the log ends at index 1.
-	if got := []uint64{second.node.Match(3), second.node.Match(4), second.node.ConfirmedIndex(QuorumLeader)}; !slices.Equal(got, []uint64{3, 1, s.Commit}) {
+	if got := []uint64{second.node.quorums.match(3), second.node.quorums.match(4), second.node.ConfirmedIndex(QuorumLeader)}; !slices.Equal(got, []uint64{3, 1, s.Commit}) {
 		t.Errorf("Match(3), Match(4) and ConfirmedIndex are %v, want 3, 1 and the commit index of %+v", got, s)
 	}
 	second.log.sync(-1)
 	second.complete()
-	if second.node.Match(4) != 3 {
-		t.Errorf("Match(4) = %d, want 3", second.node.Match(4))
+	if second.node.quorums.match(4) != 3 {
+		t.Errorf("Match(4) = %d, want 3", second.node.quorums.match(4))
 	}
 }
 
@@ -177,7 +177,7 @@ func TestCopiesAloneDoNotConfirmEntryOfEarlierTerm(t *testing.T) {
 		testsupport.Must(t, m.start())
 	}
 	testsupport.Must(t, one.node.Campaign())
-	for one.node.Match(2) < 2 { // member 2 takes one entry at a time
+	for one.node.quorums.match(2) < 2 { // member 2 takes one entry at a time
 		for _, m := range c[:4] {
 			flush(t, m)
 			sent := m.sent
@@ -258,14 +258,14 @@ func TestTheLogIsRetainedForMirrorsWithinBounds(t *testing.T) {
 	check("member 3 lags", leader, 5)
 	write(12, 1, 2)
 	leader.node.ticks += electionTick
-	leader.node.contacts[2] = contact{tick: leader.node.ticks, term: 1}
+	leader.node.contacts.last[2] = contact{tick: leader.node.ticks, term: 1}
 	check("member 3 is unreachable", leader, 21-8)
 	check("a mirror keeps only the tail of a long log", c[1], 21-4)
-	leader.node.contacts[3] = contact{tick: leader.node.ticks, term: 1}
+	leader.node.contacts.last[3] = contact{tick: leader.node.ticks, term: 1}
 	check("member 3 responds again", leader, 5)
-	leader.node.SnapshotStarted(3, entry.Position{Term: 1, Index: 10})
+	leader.node.Transfers().Started(3, entry.Position{Term: 1, Index: 10})
 	check("a checkpoint is being sent to member 3", leader, 10)
-	leader.node.SnapshotEnded(3)
+	leader.node.Transfers().Ended(3)
 	check("member 3 still lags after the transfer", leader, 5)
 }
 
@@ -289,8 +289,8 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	c.exchange(t)
 	one.node.Tick()
 	c.exchange(t)
-	if behind := one.node.NeedSnapshot(nil); !slices.Equal(behind, []uint64{2}) {
-		t.Fatalf("NeedSnapshot() = %v, want [2]; mirrors %+v", behind, one.node.Mirrors(nil))
+	if behind := one.node.Transfers().Needed(nil); !slices.Equal(behind, []uint64{2}) {
+		t.Fatalf("Needed() = %v, want [2]; mirrors %+v", behind, one.node.Mirrors(nil))
 	}
 	_, err := two.node.Install(stale.at, stale.members, nil)
 	testsupport.ExpectError(t, "installing a checkpoint from before the member was added", err, ErrMembers)
@@ -298,14 +298,14 @@ func TestANewMemberBeginsWithACheckpoint(t *testing.T) {
 	if adopted, err := two.install(one.log.newest()); !adopted || err != nil {
 		t.Fatalf("install returned %t, %v, want the checkpoint adopted", adopted, err)
 	}
-	one.node.SnapshotStarted(2, one.log.floor)
-	if behind := one.node.NeedSnapshot(nil); len(behind) > 0 {
-		t.Errorf("NeedSnapshot() = %v during the transfer, want none", behind)
+	one.node.Transfers().Started(2, one.log.floor)
+	if behind := one.node.Transfers().Needed(nil); len(behind) > 0 {
+		t.Errorf("Needed() = %v during the transfer, want none", behind)
 	}
 	c.exchange(t)
-	one.node.SnapshotEnded(2)
-	if behind := one.node.NeedSnapshot(nil); len(behind) > 0 || one.node.Match(2) != 0 {
-		t.Fatalf("NeedSnapshot() = %v and Match(2) = %d, want none and 0", behind, one.node.Match(2))
+	one.node.Transfers().Ended(2)
+	if behind := one.node.Transfers().Needed(nil); len(behind) > 0 || one.node.quorums.match(2) != 0 {
+		t.Fatalf("Needed() = %v and Match(2) = %d, want none and 0", behind, one.node.quorums.match(2))
 	}
 	testsupport.Must(t, one.node.ProposeConfChange(addVoter(2)))
 	c.exchange(t)
@@ -352,7 +352,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 	n.Fence(9)
 	n.ReportUnreachable(1)
 	n.Paused()
-	n.SnapshotEnded(1)
+	n.Transfers().Ended(1)
 	n.Installed(nil)
 	for name, err := range map[string]error{
 		"forget": n.ForgetLeader(), "raise": n.RaiseTerm(9), "transfer": n.TransferLeader(2), "campaign": n.Campaign(),
@@ -363,7 +363,7 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 	testsupport.ExpectError(t, "Offer", err, ErrFailed)
 	_, err = n.Install(entry.Position{}, Members{}, nil)
 	testsupport.ExpectError(t, "Install", err, ErrFailed)
-	if n.ConfirmedIndex(QuorumLeader)+n.Match(1) != 0 || len(n.NeedSnapshot(nil))+len(n.Mirrors(nil)) != 0 {
+	if n.ConfirmedIndex(QuorumLeader)+n.quorums.match(1) != 0 || len(n.Transfers().Needed(nil))+len(n.Mirrors(nil)) != 0 {
 		t.Error("the failed member still acts as a leader")
 	}
 }

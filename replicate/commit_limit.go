@@ -21,8 +21,7 @@ func (n *Node) limitCommit(m *raftpb.Message) {
 
 // Stores reports whether this member's disk has the log up to a position that the group has committed.
 func (n *Node) Stores(committed entry.Position) bool {
-	// installing is not 0 while a checkpoint replaces the log. durable is the last index on this member's disk.
-	if n.err != nil || n.installing != 0 || committed.Index > n.durable() {
+	if n.err != nil || n.writer.isInstalling() || committed.Index > n.writer.durable() {
 		return false
 	}
 	// Above the local commit index, the log may hold another leader's entry at that index. So the terms must match.
@@ -44,7 +43,7 @@ func (n *Node) CommitTo(committed entry.Position) {
 func (n *Node) appendNothing(after entry.Position, commit uint64) {
 	status := n.raft.BasicStatus()
 	box := &messageBox{
-		kind: raftpb.MsgApp, to: n.config.ID, from: status.Lead, term: status.HardState.GetTerm(),
+		kind: raftpb.MsgApp, to: n.id, from: status.Lead, term: status.HardState.GetTerm(),
 		logTerm: after.Term, index: after.Index, commit: commit,
 	}
 	n.dirty = true
@@ -55,8 +54,7 @@ func (n *Node) appendNothing(after entry.Position, commit uint64) {
 // log, the entries above the stored commit index are discarded. A standby calls StoreCommit first to keep the entries
 // that it has applied.
 func (n *Node) StoreCommit() {
-	// If the log lacks the current hard state, append a write that has this state and no entries.
-	if state := n.stateToLog(); n.err == nil && state != n.loggedState {
-		n.append(logWrite{number: n.writes.push(nil, nil), state: n.noteLogged(state)})
+	if n.err == nil {
+		n.writer.writeState(n.fence.stateToLog())
 	}
 }

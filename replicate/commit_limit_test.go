@@ -66,7 +66,7 @@ func TestAPositionIsStoredOnlyOnceItIsOnTheDisk(t *testing.T) {
 func TestADistantMemberPinsLittleOfTheLog(t *testing.T) {
 	c := newCluster(t, 3, Config{RetainUnreachable: 128 << 10, HasRoom: func(uint64) bool { return true }})
 	leader := c.elect(t)
-	leader.node.SetDistant([]uint64{3})
+	leader.node.Distant().Set([]uint64{3})
 	for range 16 {
 		propose(t, leader, strings.Repeat("x", 64<<10))
 		c.exchange(t, 1, 2)
@@ -74,7 +74,7 @@ func TestADistantMemberPinsLittleOfTheLog(t *testing.T) {
 	if from := leader.node.RetainFrom(); from < 12 {
 		t.Errorf("the leader keeps its log from %d on for a slow member, want only its end", from)
 	}
-	leader.node.SnapshotStarted(3, entry.Position{Term: 1, Index: 2})
+	leader.node.Transfers().Started(3, entry.Position{Term: 1, Index: 2})
 	if from := leader.node.RetainFrom(); from < 12 {
 		t.Errorf("the leader keeps its log from %d on for a transfer, want only its end", from)
 	}

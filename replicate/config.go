@@ -227,7 +227,7 @@ func setDefault(field *uint64, value uint64) {
 	}
 }
 
-func (c *Config) raft(storage raft.Storage, logger raft.Logger) *raft.Config {
+func (c *Config) raft(storage raft.Storage) *raft.Config {
 	return &raft.Config{
 		ID:                        c.ID,
 		ElectionTick:              electionTick,
@@ -243,7 +243,7 @@ func (c *Config) raft(storage raft.Storage, logger raft.Logger) *raft.Config {
 		CheckQuorum:               true,
 		PreVote:                   true,
 		ReadOnlyOption:            raft.ReadOnlySafe,
-		Logger:                    logger,
+		Logger:                    raftLogger{c.Logger.With("group", c.Group)},
 		DisableProposalForwarding: true,
 		StepDownOnRemoval:         true,
 	}

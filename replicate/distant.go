@@ -21,6 +21,16 @@ import (
 // distantPiece bounds the size of one message to a distant member. A larger entry is sent alone.
 const distantPiece = 256 << 10
 
+// DistantMembers holds back a leader's messages to its distant members. Only the Node's owner may use it.
+type DistantMembers struct {
+	view    *view
+	hasRoom func(id uint64) bool // Config.HasRoom
+	members []*distantMember
+}
+
+// Distant returns the part of the Node that serves distant members.
+func (n *Node) Distant() *DistantMembers { return &n.outbox.distant }
+
 // distantMember holds the messages that wait for one distant member. raft's limits for messages in flight bound them.
 type distantMember struct {
 	id        uint64
@@ -30,32 +40,32 @@ type distantMember struct {
 	skipsTo   uint64 // see SkipLog
 }
 
-// SetDistant names the distant members. REQUIRES: Config.HasRoom is set, unless there are none.
-func (n *Node) SetDistant(ids []uint64) {
-	n.distant = slices.DeleteFunc(n.distant, func(d *distantMember) bool { return !slices.Contains(ids, d.id) })
+// Set names the distant members. REQUIRES: Config.HasRoom is set, unless there are none.
+func (s *DistantMembers) Set(ids []uint64) {
+	s.members = slices.DeleteFunc(s.members, func(d *distantMember) bool { return !slices.Contains(ids, d.id) })
 	for _, id := range ids {
-		if !n.IsDistant(id) {
-			n.distant = append(n.distant, &distantMember{id: id})
+		if !s.Has(id) {
+			s.members = append(s.members, &distantMember{id: id})
 		}
 	}
 }
 
-// IsDistant reports whether SetDistant has named a member.
-func (n *Node) IsDistant(id uint64) bool { return n.distantMember(id) != nil }
+// Has reports whether Set has named a member.
+func (s *DistantMembers) Has(id uint64) bool { return s.find(id) != nil }
 
 // SkipLog makes this leader bring a distant member up to date with a snapshot, although the log may still have the
 // entries. The snapshot needs less of the member's disk if most of their messages are gone.
-func (n *Node) SkipLog(id uint64) {
-	if d := n.distantMember(id); d != nil && n.role == Leader {
-		d.skipsTo = n.applied.Index
+func (s *DistantMembers) SkipLog(id uint64) {
+	if d := s.find(id); d != nil && s.view.role == Leader {
+		d.skipsTo = s.view.applied.Index
 	}
 }
 
 // awaitsSnapshot reports whether SkipLog still withholds the entries from a member whose log matches up to an index.
 func (d *distantMember) awaitsSnapshot(match uint64) bool { return d != nil && match < d.skipsTo }
 
-func (n *Node) distantMember(id uint64) *distantMember {
-	for _, d := range n.distant {
+func (s *DistantMembers) find(id uint64) *distantMember {
+	for _, d := range s.members {
 		if d.id == id {
 			return d
 		}
@@ -63,13 +73,13 @@ func (n *Node) distantMember(id uint64) *distantMember {
 	return nil
 }
 
-// holdForDistant takes the appends and heartbeats for distant members out of the outbox.
-func (n *Node) holdForDistant() {
-	if len(n.distant) == 0 {
-		return
+// hold keeps the appends and heartbeats for distant members. It returns the other messages, in the same slice.
+func (s *DistantMembers) hold(messages []*raftpb.Message) []*raftpb.Message {
+	if len(s.members) == 0 {
+		return messages
 	}
-	n.outbox = slices.DeleteFunc(n.outbox, func(m *raftpb.Message) bool {
-		d := n.distantMember(m.GetTo())
+	return slices.DeleteFunc(messages, func(m *raftpb.Message) bool {
+		d := s.find(m.GetTo())
 		return d != nil && d.take(m)
 	})
 }
@@ -99,26 +109,26 @@ func (d *distantMember) isFollowedBy(m *raftpb.Message) bool {
 	return d.append != nil && d.append.term == m.GetTerm() && d.append.index+uint64(len(d.entries)) == m.GetIndex()
 }
 
-// sendToDistant sends the waiting messages, as far as each line has room. It is called at each tick.
-func (n *Node) sendToDistant() {
-	for _, d := range n.distant {
-		if n.role != Leader {
+// send sends the waiting messages, as far as each line has room. It is called at each tick.
+func (s *DistantMembers) send(transport Transport) {
+	for _, d := range s.members {
+		if s.view.role != Leader {
 			*d = distantMember{id: d.id}
 			continue
 		}
 		// While raft probes the member, the append goes without its entries.
-		if !n.isReplicating(d.id) {
+		if !s.view.isReplicating(d.id) {
 			d.entries = nil
 		}
 		if d.skipsTo > 0 {
-			n.raft.WithProgress(d.withholdEntries)
+			s.view.raft.WithProgress(d.withholdEntries)
 		}
 		// An append without entries is small, so it goes out even if the line is full.
-		for d.append != nil && (len(d.entries) == 0 || n.config.HasRoom(d.id)) {
-			n.config.Transport.Send([]*raftpb.Message{d.nextPiece()})
+		for d.append != nil && (len(d.entries) == 0 || s.hasRoom(d.id)) {
+			transport.Send([]*raftpb.Message{d.nextPiece()})
 		}
 		if d.heartbeat != nil {
-			n.config.Transport.Send([]*raftpb.Message{d.heartbeat})
+			transport.Send([]*raftpb.Message{d.heartbeat})
 			d.heartbeat = nil
 		}
 	}

@@ -20,17 +20,13 @@ type distantLine struct {
 func newDistantLine(t *testing.T) *distantLine {
 	l := &distantLine{t: t}
 	l.leader = newCluster(t, 3, Config{HasRoom: func(uint64) bool { return !l.isFull }}).elect(t)
-	l.leader.node.SetDistant([]uint64{3})
+	l.leader.node.Distant().Set([]uint64{3})
 	return l
 }
 
 // post puts messages into the outbox, and returns those that go out before the tick.
 func (l *distantLine) post(messages ...*raftpb.Message) (passed []*raftpb.Message) {
-	n := l.leader.node
-	n.outbox = messages
-	n.holdForDistant()
-	passed, n.outbox = n.outbox, nil
-	return passed
+	return l.leader.node.Distant().hold(messages)
 }
 
 // expectAtTick checks what the next tick sends. An append reads "PREVIOUS [ENTRIES] commit INDEX".
@@ -71,10 +67,10 @@ func TestOnlyAppendsAndHeartbeatsForADistantMemberWait(t *testing.T) {
 	if !slices.Equal(passed, []*raftpb.Message{near, answer}) {
 		t.Errorf("%d messages go out at once, want only the append for member 2 and the vote", len(passed))
 	}
-	l.leader.node.SetDistant([]uint64{3})
+	l.leader.node.Distant().Set([]uint64{3})
 	l.expectAtTick("after the same members were named again", "1/1 [1/2] commit 1", "heartbeat")
 	l.expectAtTick("without new messages")
-	l.leader.node.SetDistant(nil)
+	l.leader.node.Distant().Set(nil)
 	if len(l.post(distantAppend(1, 3))) != 1 {
 		t.Error("the append for a member that is no longer distant waits, want it sent")
 	}
@@ -129,16 +125,16 @@ func TestADistantMemberThatSkipsTheLogNeedsASnapshotAndGetsNoEntries(t *testing.
 	c := newCluster(t, 3, Config{HasRoom: func(uint64) bool { return true }})
 	leader := c.elect(t)
 	n := leader.node
-	n.SetDistant([]uint64{3})
+	n.Distant().Set([]uint64{3})
 	propose(t, leader, "consumed")
 	c.exchange(t, 1, 2)
-	if behind := n.NeedSnapshot(nil); len(behind) > 0 {
+	if behind := n.Transfers().Needed(nil); len(behind) > 0 {
 		t.Fatalf("the members %v need a snapshot, want none while the log has their entries", behind)
 	}
-	n.SkipLog(3)
-	d := n.distantMember(3)
+	n.Distant().SkipLog(3)
+	d := n.Distant().find(3)
 	n.raft.WithProgress(d.withholdEntries)
-	if behind := n.NeedSnapshot(nil); len(behind) != 1 || len(d.entries) > 0 {
+	if behind := n.Transfers().Needed(nil); len(behind) != 1 || len(d.entries) > 0 {
 		t.Errorf("the members %v need a snapshot, and %d entries wait, want member 3 and no entry", behind, len(d.entries))
 	}
 }

@@ -44,7 +44,7 @@
 //
 // codec.go defines their encoding. Coalesce combines identical messages to several mirrors.
 // The Transport may lose, duplicate and reorder messages. An owner that knows of a loss
-// calls ReportUnreachable. Any other loss is revealed by the next heartbeat. Four techniques
+// calls ReportUnreachable. Any other loss is revealed by the next heartbeat. Four parts of the Outbox
 // save messages when publishes come one at a time:
 //
 //	commit_piggyback.go   a new commit index travels with the next entries

@@ -24,5 +24,5 @@ func (n *Node) MarkEarly() { n.proposedEarly++ }
 // isEarly reports whether all entries of a write have the mark of MarkEarly, and may use it.
 func (n *Node) isEarly(entries []Entry) bool {
 	return n.proposedEarly > 0 && n.proposedEarly == len(entries) &&
-		n.storage.members.sole(n.config.ID) && n.applied.Index >= n.membersChangedAt
+		n.storage.members.sole(n.id) && n.applied.Index >= n.changes.at
 }

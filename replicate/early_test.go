@@ -23,7 +23,7 @@ func (l *earlyCounter) AppendEarly(g entry.GroupID, entries []Entry, state *Hard
 func TestNoEntryIsEarlyOnceAnotherMemberIsProposed(t *testing.T) {
 	m := sole(t, Config{})
 	log := &earlyCounter{fakeLog: m.log}
-	m.node.config.Log = log
+	m.node.writer.log = log
 	proposeMarked := func(when string) {
 		t.Helper()
 		propose(t, m, when)

@@ -5,6 +5,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // This file serves a mirror that is far behind, as long as the log still has the missing entries.
@@ -98,22 +100,48 @@ func (fs *feeds) at(index uint64, tick uint64) *feed {
 	return f
 }
 
-// The paced method returns entries for a mirror that is far behind, starting at index lo, or errNotYet.
-func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+// pacer serves raft's reads for mirrors that are far behind, at the pace of the Feeder.
+type pacer struct {
+	feeder  Feeder // nil if nothing is paced
+	ring    *Ring
+	sizes   *sizes
+	applied *entry.Position // the last entry that this member has applied
+
+	feeds feeds
+	ticks uint64
+}
+
+// upTo returns the last paced index for a read that starts at lo, or 0 if the read is not
+// paced. Entries are paced if this member has applied them and they are not recent. raft reads applied
+// entries only for lagging mirrors, so nothing else is slowed down.
+func (p *pacer) upTo(lo uint64) (upto uint64) {
+	if p.feeder == nil || lo > p.applied.Index {
+		return 0
+	}
+	// An entry is recent if it is in the Ring, and within the last feedNear bytes of the log.
+	isRecent := p.ring.entry(lo) != nil && lo >= p.sizes.back(feedNear)
+	if isRecent {
+		return 0
+	}
+	return p.applied.Index
+}
+
+// The entries method returns entries for a mirror that is far behind, starting at index lo, or errNotYet.
+func (p *pacer) entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	maxSize = min(maxSize, feedPiece)
 	// take collects the entries from lo on that fit into maxSize. Try the Ring first, which needs no disk read.
-	if entries, size := take(s.ring.entry, lo, hi, maxSize); size > 0 {
-		if !s.feeder.Allow(size) {
+	if entries, size := take(p.ring.entry, lo, hi, maxSize); size > 0 {
+		if !p.feeder.Allow(size) {
 			return nil, errNotYet
 		}
 		return entries, nil
 	}
 	// The Ring lacks the entry at lo, so use the entries that were read ahead. There may be none yet.
-	f := s.feeds.at(lo, s.ticks)
+	f := p.feeds.at(lo, p.ticks)
 	f.upto = hi
-	s.readAhead(f)
+	p.readAhead(f)
 	entries, size := take(func(i uint64) *raftpb.Entry { return f.entries[i-lo] }, lo, min(hi, f.next), maxSize)
-	if size == 0 || !s.feeder.Allow(size) {
+	if size == 0 || !p.feeder.Allow(size) {
 		return nil, errNotYet
 	}
 	f.drop(len(entries))
@@ -121,21 +149,46 @@ func (s *storage) paced(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 }
 
 // readAhead asks the Feeder to refill a feed, up to the first entry in the Ring.
-func (s *storage) readAhead(f *feed) {
+func (p *pacer) readAhead(f *feed) {
 	hi := f.upto
-	if s.ring.first < s.ring.next { // The Ring is not empty.
-		hi = min(hi, s.ring.first)
+	if p.ring.first < p.ring.next { // The Ring is not empty.
+		hi = min(hi, p.ring.first)
 	}
 	if !f.reading && f.bytes < feedAhead && f.next < hi {
 		f.reading = true
-		s.feeder.Fetch(f.next, hi, feedRead)
+		p.feeder.Fetch(f.next, hi, feedRead)
 	}
 }
 
 // tick discards feeds for which raft no longer asks.
-func (s *storage) tick(now uint64) {
-	s.ticks = now
-	s.feeds = slices.DeleteFunc(s.feeds, func(f *feed) bool { return now-f.asked > electionTick })
+func (p *pacer) tick(now uint64) {
+	p.ticks = now
+	p.feeds = slices.DeleteFunc(p.feeds, func(f *feed) bool { return now-f.asked > electionTick })
+}
+
+// endRead returns the feed that has waited for a read from lo on. It returns nil if the read began in an earlier term
+// of this member's leadership, or if the feed was replaced.
+func (p *pacer) endRead(lo uint64) *feed {
+	for _, f := range p.feeds {
+		if f.reading && f.next == lo {
+			f.reading = false
+			return f
+		}
+	}
+	return nil
+}
+
+// fill adds the entries of a finished read to a feed, and reads on.
+func (p *pacer) fill(f *feed, entries []*raftpb.Entry) {
+	for _, e := range entries {
+		f.bytes += uint64(entrySize(e))
+	}
+	f.entries, f.next = append(f.entries, entries...), f.next+uint64(len(entries))
+	p.readAhead(f)
+}
+
+func (p *pacer) discard(f *feed) {
+	p.feeds = slices.DeleteFunc(p.feeds, func(other *feed) bool { return other == f })
 }
 
 // Fetched takes the entries that Feeder.Fetch was asked to read from index lo on.
@@ -143,39 +196,18 @@ func (n *Node) Fetched(lo uint64, read []Entry, err error) {
 	if n.err != nil {
 		return
 	}
-	at := slices.IndexFunc(n.storage.feeds, func(f *feed) bool { return f.reading && f.next == lo })
-	if at < 0 {
-		return // The read began in an earlier term of this member's leadership, or the feed was replaced.
+	f := n.storage.pacer.endRead(lo)
+	if f == nil {
+		return
 	}
-	f := n.storage.feeds[at]
-	f.reading = false
 	// toRaft checks the read's error and its entries. ErrCompacted means that the log has dropped them meanwhile.
 	entries, err := n.storage.toRaft(lo, read, err)
 	switch {
 	case err == raft.ErrCompacted:
-		n.storage.feeds = slices.Delete(n.storage.feeds, at, at+1)
+		n.storage.pacer.discard(f)
 	case err != nil:
 		_ = n.fail(err)
 	default:
-		for _, e := range entries {
-			f.bytes += uint64(entrySize(e))
-		}
-		f.entries, f.next = append(f.entries, entries...), f.next+uint64(len(entries))
-		n.storage.readAhead(f)
+		n.storage.pacer.fill(f, entries)
 	}
-}
-
-// pacedUpTo returns the last paced index for a read that starts at lo, or 0 if the read is not
-// paced. Entries are paced if this member has applied them and they are not recent. raft reads applied
-// entries only for lagging mirrors, so nothing else is slowed down.
-func (n *Node) pacedUpTo(lo uint64) (upto uint64) {
-	if n.config.Feeder == nil || lo > n.applied.Index {
-		return 0
-	}
-	// An entry is recent if it is in the Ring, and within the last feedNear bytes of the log.
-	isRecent := n.ring.entry(lo) != nil && lo >= n.sizes.back(feedNear)
-	if isRecent {
-		return 0
-	}
-	return n.applied.Index
 }

@@ -66,7 +66,7 @@ func TestLaggingMirrorIsServedByFeeder(t *testing.T) {
 			t.Fatalf("the leader read %d entries itself instead of through the Feeder, want 0", read-f.served)
 		}
 		f.serve(c[0])
-		for _, feed := range c[0].node.storage.feeds {
+		for _, feed := range c[0].node.storage.pacer.feeds {
 			if feed.bytes > feedAhead+feedRead {
 				t.Fatalf("%d bytes were read ahead, want at most feedAhead+feedRead", feed.bytes)
 			}
@@ -78,7 +78,7 @@ func TestLaggingMirrorIsServedByFeeder(t *testing.T) {
 	for range 2 * electionTick {
 		c.tick(t)
 	}
-	if left := len(c[0].node.storage.feeds); left > 0 {
+	if left := len(c[0].node.storage.pacer.feeds); left > 0 {
 		t.Errorf("%d feeds are left, want 0", left)
 	}
 }
@@ -125,7 +125,7 @@ func TestAFailedReadForAMirrorStopsTheLeader(t *testing.T) {
 	c.tick(t)
 	c[0].log.failure = errDisk
 	f.serve(c[0])
-	if c[0].node.Err() == nil {
+	if c[0].node.Status().Err == nil {
 		t.Error("the leader did not fail after the read error")
 	}
 }
@@ -141,10 +141,10 @@ func TestCheckpointDuringFetchRequiresSnapshot(t *testing.T) {
 	c[0].checkpoint(uint64(len(c[0].applied)))
 	f.serve(c[0])
 	c.tick(t)
-	if err := c[0].node.Err(); err != nil {
+	if err := c[0].node.Status().Err; err != nil {
 		t.Fatal(err)
 	}
-	if behind := c[0].node.NeedSnapshot(nil); len(behind) != 1 {
-		t.Errorf("NeedSnapshot() = %v, want one mirror", behind)
+	if behind := c[0].node.Transfers().Needed(nil); len(behind) != 1 {
+		t.Errorf("Needed() = %v, want one mirror", behind)
 	}
 }

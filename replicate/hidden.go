@@ -24,18 +24,20 @@ type hiddenEnd struct {
 	promised entry.Position
 }
 
-// hideEnd shortens a starting member's view of its log, and raises its promise. It returns nil for a sound log.
-func hideEnd(c *Config, known *terms) *hiddenEnd {
+// hideEnd shortens a starting member's view of its log. It returns nil for a sound log, and the promise that the member
+// has to keep.
+func hideEnd(c *Config, known *terms) (_ *hiddenEnd, promised entry.Position) {
+	promised = c.Promised
 	if c.Damaged <= c.Applied.Index || c.Damaged > known.last {
-		return nil
+		return nil, promised
 	}
-	h := &hiddenEnd{terms{slices.Clone(known.runs), known.last}, c.Promised}
-	if c.Promised.Compare(known.end()) < 0 {
-		c.Promised = known.end()
+	h := &hiddenEnd{terms{slices.Clone(known.runs), known.last}, promised}
+	if promised.Compare(known.end()) < 0 {
+		promised = known.end()
 	}
 	known.last = c.Damaged - 1
 	known.runs = slices.DeleteFunc(known.runs, func(run entry.Position) bool { return run.Index > known.last })
-	return h
+	return h, promised
 }
 
 // Hides reports whether this member hides the end of its log, and no leader has begun to overwrite that end.
@@ -46,18 +48,19 @@ func (n *Node) Hides() bool { return n.hidden != nil }
 //
 // REQUIRES: all hidden entries can be read.
 func (n *Node) Reveal() (err error) {
-	if n.err != nil || n.hidden == nil || n.writes.len() > 0 || len(n.readies) > 0 {
+	if n.err != nil || n.hidden == nil || n.writer.pending.len() > 0 || len(n.readies) > 0 {
 		return n.err
 	}
 	n.hidden.terms.raise(n.storage.terms.floor())
-	n.storage.terms, n.config.Promised = n.hidden.terms, n.hidden.promised
+	n.storage.terms, n.promise.end = n.hidden.terms, n.hidden.promised
 	n.storage.state, n.config.Applied = n.hardState, n.applied
-	n.hidden, n.lastAck = nil, ack{}
+	n.hidden = nil
+	n.outbox.acks.forget()
 	n.started, n.dirty = false, true
 	n.setRole(Follower, raft.None)
-	n.assumeLandmark()
+	n.landmarks.assumeAtEnd()
 	defer n.recoverRaft(&err)
-	core, err := raft.NewRawNode(n.config.raft(n.storage, raftLogger{n.config.Logger.With("group", n.config.Group)}))
+	core, err := raft.NewRawNode(n.config.raft(n.storage))
 	if err != nil {
 		return n.fail(err)
 	}

@@ -15,34 +15,17 @@ import (
 // addition, all other members respond and have all entries and the commit index.
 func (n *Node) Idle() bool {
 	last := n.storage.terms.end()
-	// The first line looks for a failure or unfinished work: in raft, in messages, in snapshots or in writes. The
-	// second looks for entries that are not applied or committed, or still missing after the log was discarded.
-	if n.err != nil || n.dirty || len(n.readies)+len(n.outbox)+len(n.delayedAppends)+len(n.snapshots)+n.writes.len() > 0 || n.installing != 0 ||
-		n.applied != last || n.hardState.Commit != last.Index || n.LacksPromised() {
+	raftHasWork := n.dirty || len(n.readies) > 0
+	isSending := !n.outbox.isEmpty() || len(n.transfers.sending) > 0
+	isWriting := n.writer.pending.len() > 0 || n.writer.isInstalling()
+	isBehind := n.applied != last || n.hardState.Commit != last.Index || n.promise.isLacking()
+	if n.err != nil || raftHasWork || isSending || isWriting || isBehind {
 		return false
 	}
 	if n.role == Leader {
-		return n.allHave(last.Index)
+		return n.contacts.allHave(last.Index)
 	}
 	return n.role == Follower && n.leader != raft.None
-}
-
-// allHave reports whether each other member answers, and has all entries up to an index.
-func (n *Node) allHave(index uint64) bool {
-	all := true
-	n.mirrors = n.Mirrors(n.mirrors[:0])
-	for _, m := range n.mirrors {
-		// isInLease is true if the member has answered within the last few ticks.
-		all = all && m.Match == index && n.isInLease(m.ID)
-	}
-	return all
-}
-
-// InvalidateLease ends the leader lease. HoldsLease is then false until a majority has responded again.
-func (n *Node) InvalidateLease() {
-	for id := range n.contacts {
-		n.PeerDown(id) // The member's last response no longer counts for the lease.
-	}
 }
 
 // unsolicitedContext is the context of an unsolicited heartbeat response. Such a response does not

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -23,8 +22,8 @@ import (
 // In the diagram, (at) is the snapshot's position in the log.
 //
 //	leader's owner                           mirror's owner
-//	NeedSnapshot → mirror
-//	SnapshotStarted(mirror, at)  offer at ─▶ Offer(at): if false, raft reports
+//	Transfers.Needed → mirror
+//	Started(mirror, at)          offer at ─▶ Offer(at): if false, raft reports
 //	                                         its position, and the transfer ends
 //	                         commit index ◀─ if true, answers with the log's commit
 //	state, members, and the bodies
@@ -34,38 +33,7 @@ import (
 //	                                         the log by the checkpoint (fsync)
 //	                                         Installed(nil)
 //	                     MsgAppResp(at) ◀─── raft
-//	SnapshotEnded(mirror)         done ◀────
-
-// NeedSnapshot appends to dst the reachable mirrors and learners that need entries
-// which the log no longer has, except for those to which a snapshot is being sent. It
-// appends nothing if this member does not lead.
-func (n *Node) NeedSnapshot(dst []uint64) []uint64 {
-	if n.err != nil || n.role != Leader {
-		return dst
-	}
-	// The log has dropped its entries up to the floor. p.Next is the next entry that a member needs.
-	floor := n.storage.terms.floor().Index
-	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		isBehind := p.Next <= floor || n.distantMember(id).awaitsSnapshot(p.Match)
-		if _, sending := n.snapshots[id]; !sending && id != n.config.ID && isBehind && n.isReachable(id) {
-			dst = append(dst, id)
-		}
-	})
-	return dst
-}
-
-// SnapshotStarted records that a snapshot at a position is being sent to a mirror. Until
-// SnapshotEnded is called or this member stops leading, the result of RetainFrom does not advance
-// past that position, and NeedSnapshot does not return the mirror.
-func (n *Node) SnapshotStarted(to uint64, at entry.Position) {
-	if n.role == Leader {
-		n.snapshots[to] = at.Index
-	}
-}
-
-// SnapshotEnded records that the transfer has ended, successfully or not. If the mirror
-// still needs a snapshot, NeedSnapshot returns it again.
-func (n *Node) SnapshotEnded(to uint64) { delete(n.snapshots, to) }
+//	Ended(mirror)                 done ◀────
 
 // Offer is called on a mirror when the leader proposes to send it a snapshot at a committed position. It reports
 // whether this member needs that snapshot. If not, the leader's view was stale, and raft sends this member's position
@@ -74,7 +42,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 	if n.err != nil {
 		return false, n.err
 	}
-	if n.installing != 0 || n.role == Leader {
+	if n.writer.isInstalling() || n.role == Leader {
 		return false, nil
 	}
 	floor, last := n.storage.terms.floor().Index, n.storage.terms.last
@@ -114,20 +82,20 @@ func (n *Node) Install(at entry.Position, members Members, history History) (ado
 	switch {
 	case n.err != nil:
 		return false, n.err
-	case n.installing != 0 || len(n.readies) > 0:
+	case n.writer.isInstalling() || len(n.readies) > 0:
 		return false, ErrInstalling
-	case !members.Has(n.config.ID):
-		return false, fmt.Errorf("%w: %x is not among %+v", ErrMembers, n.config.ID, members)
+	case !members.Has(n.id):
+		return false, fmt.Errorf("%w: %x is not among %+v", ErrMembers, n.id, members)
 	}
-	// An empty history becomes one with only this position. checkSnapshot fails the Node if the history contradicts
-	// an entry that this member has committed.
+	// An empty history becomes one with only this position. The Node fails if the history contradicts an entry that
+	// this member has committed.
 	history = history.orOnly(at)
-	if err := n.checkSnapshot(at, history); err != nil {
-		return false, err
+	if err := checkSnapshot(&n.view, at, history); err != nil {
+		return false, n.fail(err)
 	}
 	defer n.recoverRaft(&err)
 	// raft's answer to the snapshot must not be dropped as a duplicate.
-	n.lastAck = ack{}
+	n.outbox.acks.forget()
 	n.snapshot(at, members)
 	if !n.raft.HasReady() {
 		return false, nil
@@ -169,35 +137,25 @@ func (n *Node) snapshot(at entry.Position, members Members) {
 func (n *Node) adopt(s *raftpb.Snapshot) {
 	m := s.GetMetadata()
 	at := entry.Position{Term: m.GetTerm(), Index: m.GetIndex()}
-	n.storage.terms = terms{runs: []entry.Position{at}, last: at.Index}
-	n.storage.members = membersOf(m.GetConfState())
-	n.memberChanges++
-	n.ring.clear()
-	n.sizes = sizes{}
+	n.storage.replace(at, membersOf(m.GetConfState()))
+	n.changes.count++
 	n.applied = at
 	// The snapshot may cover landmarks that this member has never seen, so its position counts as one.
-	n.assumeLandmark()
-	// An empty write stands for the checkpoint in the write queue, so that raft's responses wait for the
-	// checkpoint.
-	n.installing = n.writes.push(nil, nil)
+	n.landmarks.assumeAtEnd()
+	n.writer.beginInstall()
 }
 
 // Installed completes an Install. err is nil if the checkpoint has durably replaced the log.
 func (n *Node) Installed(err error) {
-	if n.err != nil || n.installing == 0 {
+	if n.err != nil || !n.writer.isInstalling() {
 		return
 	}
 	if err != nil {
 		_ = n.fail(fmt.Errorf("install a checkpoint: %w", err))
 		return
 	}
-	n.writes.done(n.installing)
-	n.installing = 0
-	for _, w := range n.queuedWrites {
-		n.append(w)
-	}
-	n.queuedWrites = nil
-	// An empty Completion completes no further write. It only releases the responses of the write marked as done
-	// above.
+	n.writer.endInstall()
+	// An empty Completion completes no further write. It only releases the responses that waited for the
+	// checkpoint.
 	n.Completed(Completion{})
 }

@@ -2,6 +2,7 @@ package replicate
 
 import (
 	"math"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -22,33 +23,41 @@ import (
 // of the list just before it. Either majority shares a voter with the majority of step 3. That voter reports the
 // landmark, so the check fails, as it should.
 
+// landmarks tracks the last landmark in a member's log.
+type landmarks struct {
+	terms      *terms
+	promise    *promise
+	isLandmark func(payload []byte) bool // Config.IsLandmark
+	last       atomic.Uint64             // at least the index of the log's last landmark
+}
+
 // LastLandmark returns the index of the last landmark in this member's log, or a higher index if the member is unsure.
 // The result covers a landmark before this member acknowledges it to the leader. Safe from any goroutine.
-func (n *Node) LastLandmark() uint64 { return n.landmark.Load() }
+func (n *Node) LastLandmark() uint64 { return n.landmarks.last.Load() }
 
 // noteStored updates LastLandmark for an entry that has just become the log's last one. It must run before the entry is
 // written, because the acknowledgement follows the write.
 //
 // A new leader's entry may also overwrite the log at or below the last landmark. That landmark is then gone, and the index
 // of the one before it is unknown. So the new entry counts as a landmark.
-func (n *Node) noteStored(e *raftpb.Entry) {
-	if n.config.IsLandmark == nil {
+func (l *landmarks) noteStored(e *raftpb.Entry) {
+	if l.isLandmark == nil {
 		return
 	}
-	if e.GetIndex() <= n.landmark.Load() || e.GetType() != raftpb.EntryNormal || n.config.IsLandmark(e.GetData()) {
-		n.assumeLandmark()
+	if e.GetIndex() <= l.last.Load() || e.GetType() != raftpb.EntryNormal || l.isLandmark(e.GetData()) {
+		l.assumeAtEnd()
 	}
 }
 
-// assumeLandmark treats the log's last entry as a landmark. That is always safe, because an index that is too high can
+// assumeAtEnd treats the log's last entry as a landmark. That is always safe, because an index that is too high can
 // only fail a check.
 //
 // A member that has discarded its log may have acknowledged landmarks that it no longer has. Until it has caught up,
 // it reports the highest possible index.
-func (n *Node) assumeLandmark() {
-	if n.LacksPromised() {
-		n.landmark.Store(math.MaxUint64)
+func (l *landmarks) assumeAtEnd() {
+	if l.promise.isLacking() {
+		l.last.Store(math.MaxUint64)
 	} else {
-		n.landmark.Store(n.storage.terms.last)
+		l.last.Store(l.terms.last)
 	}
 }

@@ -33,51 +33,64 @@ const (
 	suspendSlowTicks = 2
 )
 
-// chooseLazyMirrors selects the mirrors that are not needed for a commit. Their number is:
+// lazyMirrors chooses the mirrors whose entries may be delayed.
+type lazyMirrors struct {
+	view     *view
+	contacts *contacts
+	enabled  bool                 // Config.LazyAppends
+	isSlow   func(id uint64) bool // Config.IsSlow
+
+	ids            []uint64
+	exemptedAt     map[uint64]uint64 // for each mirror, the tick of the last SendCommits for it
+	suspendedUntil uint64            // no mirror is lazy before this tick
+	lastTickCommit uint64            // the commit index at the last tick
+}
+
+// choose selects the mirrors that are not needed for a commit. Their number is:
 //
 //	lazy mirrors = up-to-date voters (including this member) − majority of the replicas
 //
 // A voter is up to date if it responds, is neither slow nor being probed, and has all entries that were
 // committed at the last tick. The up-to-date mirrors with the highest ids become lazy. Every tick
 // calls this function.
-func (n *Node) chooseLazyMirrors() {
-	n.lazyMirrors = n.lazyMirrors[:0]
-	commit := n.lastTickCommit
-	n.lastTickCommit = n.hardState.Commit
-	members := n.storage.members
+func (l *lazyMirrors) choose() {
+	l.clear()
+	commit := l.lastTickCommit
+	l.lastTickCommit = l.view.hardState.Commit
+	members := l.view.storage.members
 	// No mirror is lazy after a transfer of the leadership has begun, or while the voters change (VotersOutgoing).
-	if !n.config.LazyAppends || n.role != Leader || n.transferred || n.ticks < n.suspendedUntil || len(members.VotersOutgoing) > 0 {
+	if !l.enabled || l.view.role != Leader || l.view.transferred || l.view.ticks < l.suspendedUntil || len(members.VotersOutgoing) > 0 {
 		return
 	}
 	upToDate := 1 // this member
-	n.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		isOtherVoter := id != n.config.ID && kind == raft.ProgressTypePeer
+	l.view.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
+		isOtherVoter := id != l.view.id && kind == raft.ProgressTypePeer
 		if !isOtherVoter {
 			return
 		}
-		keepsUp := p.State == tracker.StateReplicate && n.isReachable(id) && p.Match >= commit && !n.config.IsSlow(id)
+		keepsUp := p.State == tracker.StateReplicate && l.contacts.isReachable(id) && p.Match >= commit && !l.isSlow(id)
 		if !keepsUp {
 			return
 		}
 		upToDate++
 		// A mirror with a recent SendCommits counts as up to date, but can't be lazy: its consumers need the
 		// entries.
-		if sent, ok := n.commitSentAt[id]; !ok || n.ticks-sent > suspendTicks {
-			n.lazyMirrors = append(n.lazyMirrors, id)
+		if sent, ok := l.exemptedAt[id]; !ok || l.view.ticks-sent > suspendTicks {
+			l.ids = append(l.ids, id)
 		}
 	})
-	slices.Sort(n.lazyMirrors)
-	majority := max(n.config.Copies, len(members.Voters))/2 + 1
+	slices.Sort(l.ids)
+	majority := l.view.copies()/2 + 1
 	surplus := max(0, upToDate-majority)
-	if len(n.lazyMirrors) > surplus {
-		n.lazyMirrors = n.lazyMirrors[len(n.lazyMirrors)-surplus:] // Keep the highest ids.
+	if len(l.ids) > surplus {
+		l.ids = l.ids[len(l.ids)-surplus:] // Keep the highest ids.
 	}
 }
 
-// isLazy reports whether an append may be delayed. That is the case if the append is small and goes
+// mayWait reports whether an append may be delayed. That is the case if the append is small and goes
 // to a lazy mirror.
-func (n *Node) isLazy(m *raftpb.Message) bool {
-	if !slices.Contains(n.lazyMirrors, m.GetTo()) {
+func (l *lazyMirrors) mayWait(m *raftpb.Message) bool {
+	if !slices.Contains(l.ids, m.GetTo()) {
 		return false
 	}
 	size := 0
@@ -87,59 +100,51 @@ func (n *Node) isLazy(m *raftpb.Message) bool {
 	return size < lazyBytes
 }
 
-// mergeAppends merges a delayed append with the next append to the same mirror. If the two are not
-// contiguous, raft has restarted from the mirror's last acknowledged entry. In that case only the
-// newer append is returned.
-func mergeAppends(delayed, next *raftpb.Message) *raftpb.Message {
-	if delayed == nil || len(delayed.GetEntries()) == 0 || next.GetIndex() != delayed.GetIndex()+uint64(len(delayed.GetEntries())) {
-		return next
-	}
-	commit := max(delayed.GetCommit(), next.GetCommit())
-	return &raftpb.Message{
-		Type: next.Type, To: next.To, From: next.From, Term: next.Term, LogTerm: delayed.LogTerm, Index: delayed.Index,
-		Entries: slices.Concat(delayed.GetEntries(), next.GetEntries()), Commit: &commit,
-	}
+// exempt keeps the members that match the predicate from being lazy, for suspendTicks.
+func (l *lazyMirrors) exempt(which func(id uint64) bool) {
+	// WithProgress serves only to list the members.
+	l.view.raft.WithProgress(func(id uint64, _ raft.ProgressType, _ tracker.Progress) {
+		if id != l.view.id && which(id) {
+			l.exemptedAt[id] = l.view.ticks
+		}
+	})
+	l.ids = slices.DeleteFunc(l.ids, which)
 }
+
+// suspend keeps all mirrors from being lazy, for a number of ticks.
+func (l *lazyMirrors) suspend(ticks uint64) {
+	l.suspendedUntil = max(l.suspendedUntil, l.view.ticks+ticks)
+	l.clear()
+}
+
+// clear keeps all mirrors from being lazy until the next tick.
+func (l *lazyMirrors) clear() { l.ids = l.ids[:0] }
 
 // AppendsDelayed reports whether entries that are not committed yet are delayed for lazy mirrors. Committed ones can
 // wait for the next tick.
-func (n *Node) AppendsDelayed() bool { return n.delayedAppends.mostAfter(n.hardState.Commit) > 0 }
-
-// mostAfter returns the largest number of entries after an index that one of the appends has.
-func (a appendsByMirror) mostAfter(index uint64) (most uint64) {
-	for _, m := range a {
-		// m's index precedes its first entry.
-		if last := m.GetIndex() + uint64(len(m.GetEntries())); last > index {
-			most = max(most, last-max(m.GetIndex(), index))
-		}
-	}
-	return most
-}
+func (o *Outbox) AppendsDelayed() bool { return o.delayed.mostAfter(o.view.hardState.Commit) > 0 }
 
 // SendDelayed sends the entries that are delayed for lazy mirrors. The owner calls it if AppendsDelayed has been true
 // for some milliseconds, and nothing was committed in that time. If several entries wait for their commit, commits
 // may need the lazy mirrors after all. In that case no mirror is lazy for the next suspendSlowTicks.
-func (n *Node) SendDelayed() {
-	if n.err != nil {
+func (o *Outbox) SendDelayed() {
+	if o.view.err != nil {
 		return
 	}
-	if n.delayedAppends.mostAfter(n.hardState.Commit) > 1 {
-		n.suspendLazyAppends(suspendSlowTicks)
+	if o.delayed.mostAfter(o.view.hardState.Commit) > 1 {
+		o.lazy.suspend(suspendSlowTicks)
 	}
-	n.release(func(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 })
+	o.release(hasEntries)
 }
 
 // ExpectQuorum announces that a proposal with this quorum follows. If the quorum needs more
 // replicas than a majority, delayed entries are sent and no mirror is lazy for a second.
-func (n *Node) ExpectQuorum(q Quorum) {
-	if n.err != nil || (q != QuorumAll && int(q) <= len(n.storage.members.Voters)/2+1) {
+func (o *Outbox) ExpectQuorum(q Quorum) {
+	if o.view.err != nil || (q != QuorumAll && int(q) <= len(o.view.storage.members.Voters)/2+1) {
 		return
 	}
-	n.suspendLazyAppends(suspendTicks)
-	n.release(func(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 })
+	o.lazy.suspend(suspendTicks)
+	o.release(hasEntries)
 }
 
-func (n *Node) suspendLazyAppends(ticks uint64) {
-	n.suspendedUntil = max(n.suspendedUntil, n.ticks+ticks)
-	n.lazyMirrors = n.lazyMirrors[:0]
-}
+func hasEntries(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 }

@@ -35,7 +35,7 @@ func TestDelayedAppendsKeepTheirOrderWhenATickSendsThem(t *testing.T) {
 				next = "small"
 				s.put("first")
 				s.exchange(nil)
-				leader.node.SendCommits(func(id uint64) bool { return id == 3 })
+				leader.node.Outbox().SendCommits(func(id uint64) bool { return id == 3 })
 				s.exchange(nil)
 			}
 			s.put("held")
@@ -86,7 +86,7 @@ func TestAMirrorThatLagsIsNotUpToDate(t *testing.T) {
 		pass()
 		if st := leader.node.Status(); st.Commit < st.Last.Index {
 			waited++
-			leader.node.SendDelayed() // The node's owner calls this after a short wait.
+			leader.node.Outbox().SendDelayed() // The node's owner calls this after a short wait.
 			pass()
 		}
 		leader.node.Tick()
@@ -104,11 +104,11 @@ func TestALazyMirrorGetsCommittedEntriesTogetherAtTheNextTick(t *testing.T) {
 	for range 5 {
 		s.put("event")
 		s.advance(leader)
-		if !leader.node.AppendsDelayed() {
+		if !leader.node.Outbox().AppendsDelayed() {
 			t.Fatal("an uncommitted entry is delayed, but the owner isn't asked to watch its commit")
 		}
 		s.exchange(nil)
-		if leader.node.AppendsDelayed() || lazy.Status().Last != before {
+		if leader.node.Outbox().AppendsDelayed() || lazy.Status().Last != before {
 			t.Fatal("a committed entry doesn't wait for the tick")
 		}
 	}

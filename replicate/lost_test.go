@@ -29,8 +29,8 @@ func TestAnAppendThatContradictsACommittedEntryFailsTheGroup(t *testing.T) {
 			testsupport.Must(t, m.node.Step(appendOf(2, 1, 1, 3, Entry{Term: 2, Index: 2}, Entry{Term: 2, Index: 3}, Entry{Term: 2, Index: 4})))
 			flush(t, m)
 			m.node.Checkpointed(entry.Position{Term: 2, Index: 2})
-			if err := m.node.Step(c.message); !errors.Is(err, c.want) || !errors.Is(m.node.Err(), c.want) {
-				t.Errorf("Step returned %v, and the member's failure is %v, want %v", err, m.node.Err(), c.want)
+			if err := m.node.Step(c.message); !errors.Is(err, c.want) || !errors.Is(m.node.Status().Err, c.want) {
+				t.Errorf("Step returned %v, and the member's failure is %v, want %v", err, m.node.Status().Err, c.want)
 			}
 		})
 	}

@@ -9,14 +9,24 @@ import (
 
 // This file proposes and applies changes of a group's members, and says when such a change is certain.
 
+// MemberChanges tracks the changes of a group's members. Only the Node's owner may use it.
+type MemberChanges struct {
+	view  *view
+	count int
+	at    uint64 // see LastIndex
+}
+
 // Members returns the group's configuration as of the last applied entry.
 func (n *Node) Members() Members { return n.storage.members.clone() }
 
-// MemberChanges returns how many times the configuration has changed. Comparing this count is
-// cheaper than comparing two Members values.
-func (n *Node) MemberChanges() int { return n.memberChanges }
+// MemberChanges returns the part of the Node that tracks the changes of its members.
+func (n *Node) MemberChanges() *MemberChanges { return &n.changes }
 
-// MembersChangedAt returns the index at which the log ended when the members last changed, as far as this leader
+// Count returns how many times the configuration has changed. Comparing this count is
+// cheaper than comparing two Members values.
+func (c *MemberChanges) Count() int { return c.count }
+
+// LastIndex returns the index at which the log ended when the members last changed, as far as this leader
 // knows. The entries up to that index may have been proposed before the change was committed. Three events set the
 // index to the log's end:
 //
@@ -26,17 +36,17 @@ func (n *Node) MemberChanges() int { return n.memberChanges }
 //     event never lowers the index.
 //
 // For example, a change is proposed as entry 10, and the index becomes 10. The entries 11 and 12 follow before the
-// change is applied, so applying it raises the index to 12. MembersDurable is true once entry 13 is applied.
-func (n *Node) MembersChangedAt() uint64 { return n.membersChangedAt }
+// change is applied, so applying it raises the index to 12. Durable is true once entry 13 is applied.
+func (c *MemberChanges) LastIndex() uint64 { return c.at }
 
-// MembersDurable reports, on a leader, whether a majority has recorded on disk that the latest membership change is
+// Durable reports, on a leader, whether a majority has recorded on disk that the latest membership change is
 // committed. Until then a removed member may still be needed: if all members crashed, they would restart with the old
 // configuration and need the removed member's vote again.
 //
-// A member writes its commit index to disk only together with new entries. An entry above membersChangedAt was
+// A member writes its commit index to disk only together with new entries. An entry above LastIndex was
 // proposed after the change was committed, so it takes that commit index along. Once this leader has applied such an
 // entry, a majority has stored both.
-func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChangedAt }
+func (c *MemberChanges) Durable() bool { return c.view.applied.Index > c.at }
 
 // mayLoseSecondVoter reports whether the group has two voters, and this leader may have an unapplied change of the
 // members. The leader then proposes nothing, because the group could end up without a leader for ever. Suppose that the
@@ -45,12 +55,10 @@ func (n *Node) MembersDurable() bool { return n.applied.Index > n.membersChanged
 //  1. B applies its own removal, and stores entry 11.
 //  2. A crashes, loses entry 11, and restarts with both voters in its configuration.
 //  3. A needs B's vote, but doesn't get it, because A's log is shorter. B is removed, so it can't campaign itself.
-func (n *Node) mayLoseSecondVoter() bool {
-	// end is the log's last index, including the proposals that are not handed to the log yet. membersChangedAt can
-	// lie beyond it, if another leader has truncated the log since.
-	end := n.storage.terms.last + n.proposed
-	mayHaveUnappliedChange := n.applied.Index < min(n.membersChangedAt, end)
-	return len(n.storage.members.Voters) == 2 && mayHaveUnappliedChange
+func (c *MemberChanges) mayLoseSecondVoter() bool {
+	// c.at can lie beyond the log's end, if another leader has truncated the log since.
+	mayHaveUnappliedChange := c.view.applied.Index < min(c.at, c.view.lastProposed())
+	return len(c.view.storage.members.Voters) == 2 && mayHaveUnappliedChange
 }
 
 // ProposeConfChange proposes a change of the group's members. If an earlier change is not applied
@@ -64,7 +72,7 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 	if n.role != Leader {
 		return ErrNotLeader
 	}
-	if n.mayLoseSecondVoter() {
+	if n.changes.mayLoseSecondVoter() {
 		return ErrBusy
 	}
 	defer n.recoverRaft(&err)
@@ -73,9 +81,9 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 		return n.refusal(err)
 	}
 	n.proposed++
-	// This is event 1 of MembersChangedAt. Optimizations that depend on the list of members, such as a confirm before
+	// This is event 1 of MemberChanges.LastIndex. Optimizations that depend on the list of members, such as a confirm before
 	// the commit, check that index and stay off from here on, until the list is certain again.
-	n.membersChangedAt = n.storage.terms.last + n.proposed
+	n.changes.at = n.lastProposed()
 	return nil
 }
 
@@ -92,12 +100,14 @@ func (n *Node) changeMembers(e *raftpb.Entry) (err error) {
 		return fmt.Errorf("entry %d/%d: %w", e.GetTerm(), e.GetIndex(), err)
 	}
 	n.storage.members = membersOf(n.raft.ApplyConfChange(change))
-	n.memberChanges++
-	// This is event 2 of MembersChangedAt.
-	n.membersChangedAt = n.storage.terms.last + n.proposed
+	n.changes.count++
+	// This is event 2 of MemberChanges.LastIndex.
+	n.changes.at = n.lastProposed()
 	n.dirty = true
-	// If this leader has become the only voter, raft would never confirm a pending ReadIndex request.
-	n.repeatReadIndex()
+	// If this leader has become the only voter, raft would never confirm a pending request. So repeat it.
+	if number, isPending := n.reads.pending(); isPending {
+		n.ReadIndex(number)
+	}
 	return nil
 }
 

@@ -3,11 +3,9 @@ package replicate
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -31,94 +29,41 @@ var (
 
 // Node is one member of one group. Only the loop that owns the Node may call its methods. Any
 // goroutine may read from the Node's Ring.
+//
+// The Node itself passes events to raft, and handles raft's Ready. Each other job has a part with its own state. No part
+// knows the Node, changes raft's state, or fails the Node.
 type Node struct {
-	config  Config
-	raft    *raft.RawNode
-	storage *storage
-	ring    *Ring
-	hidden  *hiddenEnd // nil unless raft sees only a part of the log: see hidden.go
+	view
+	config Config
 
 	// started is set by the first Advance, in which a group's only member campaigns.
 	started bool
 	// dirty is true if raft may have a Ready to handle.
 	dirty bool
-	// err is why the Node failed. It wraps ErrFailed, and is never cleared.
-	err error
-
-	// loggedState is the newest hard state that was passed to the log. Its commit index may be stale.
-	loggedState HardState
-	// role, leader and hardState are the values from raft's last Ready.
-	role      Role
-	leader    uint64
-	hardState HardState
-
-	applied entry.Position
-	history History // Invariant: it is not empty, and ends in the term of applied.
-	// uncommitted counts the payload bytes that were proposed since this member became leader, and
-	// are not yet applied. proposed counts the proposed entries that are not yet handed to the log.
-	uncommitted uint64
-	proposed    uint64
-	// proposedEarly counts those of the proposed entries that may be applied before their fsync (MarkEarly).
-	proposedEarly int
-
-	// appliedBytes is how many bytes the current Advance has applied.
-	appliedBytes uint64
-
-	writes  writeQueue
-	outbox  []*raftpb.Message
-	lastAck ack // the last response to an append that was sent: see dedup_acks.go
-	// heartbeatMatch holds the index that each mirror had acknowledged at the last tick: see busy_heartbeats.go.
-	heartbeatMatch map[uint64]uint64
-	// delayedAppends holds the delayed append of each mirror. released holds the appends that
-	// are no longer delayed and go out with the next send. See commit_piggyback.go and lazy_append.go.
-	delayedAppends appendsByMirror
-	released       []*raftpb.Message
-	// lazyMirrors are the mirrors whose entries may be delayed. commitSentAt holds, for each mirror, the
-	// tick in which SendCommits was last called for that mirror. No mirror is lazy before the tick
-	// suspendedUntil.
-	lazyMirrors    []uint64
-	commitSentAt   map[uint64]uint64
-	suspendedUntil uint64
-	releaseDue     bool   // the next send includes delayedAppends
-	lastTickCommit uint64 // the commit index at the last tick
-	sizes          sizes  // estimates how many bytes of the log follow an index
-
-	// installing is the number of the write that replaces the log with a checkpoint, or 0.
-	// queuedWrites holds later writes, which go to the log once that write is durable.
 	// readies holds the Ready values that were taken from raft and are not handled yet.
-	installing   uint64
-	queuedWrites []logWrite
-	readies      []raft.Ready
-
-	// ticks counts the calls of Tick. contacts records when each member last responded.
-	ticks    uint64
-	contacts map[uint64]contact
-	// snapshots maps a mirror to the index of the snapshot that is being sent to that mirror.
-	snapshots map[uint64]uint64
-	// The fence is a term: this member refuses leaders of lower terms. fenceWrite is the number of the
-	// write that makes the fence durable. fenceDurable is the highest fence that is known to be durable.
-	fence, fenceWrite, fenceDurable uint64
+	readies []raft.Ready
 	// If noElectionTimeout is set, a tick never starts an election.
 	noElectionTimeout bool
-	// memberChanges counts the membership changes. membersChangedAt is the index at which the log ended
-	// when the latest change was proposed or applied.
-	memberChanges    int
-	membersChangedAt uint64
-	// readStates holds the confirmed read indexes whose entries are not applied yet. ReadIndex requests
-	// are numbered. readConfirmed is the number of the newest completed request, and readAsked is the
-	// number of the newest request.
-	readStates               []raft.ReadState
-	readConfirmed, readAsked uint64
-	// transferred is true if TransferLeader was called since this member became leader.
-	transferred bool
-	landmark    atomic.Uint64    // at least the index of the log's last landmark: see LastLandmark
-	sharing     []sharedSync     // the mirrors that this leader tells of its fsyncs: see shared_sync.go
-	distant     []*distantMember // the learners at another site: see distant.go
-	// These fields are reused to avoid allocations. Idle uses n.mirrors, and Match uses n.matches and
-	// n.collect.
-	mirrors []Mirror
-	matches []uint64
-	collect func(uint64, raft.ProgressType, tracker.Progress)
+
+	// uncommitted counts the payload bytes that were proposed since this member became leader, and are not yet applied.
+	uncommitted uint64
+	// proposedEarly counts those of the proposed entries that may be applied before their fsync (MarkEarly).
+	proposedEarly int
+	// appliedBytes is how many bytes the current Advance has applied.
+	appliedBytes uint64
+	history      History    // Invariant: it is not empty, and ends in the term of applied.
+	hidden       *hiddenEnd // nil unless raft sees only a part of the log: see hidden.go
+
+	writer    logWriter
+	outbox    *Outbox
+	fence     fence
+	promise   promise
+	contacts  contacts
+	changes   MemberChanges
+	quorums   quorums
+	reads     readRequests
+	landmarks landmarks
+	transfers Transfers
 }
 
 // New creates a member from its log. The first Advance applies the entries that follow Config.Applied
@@ -137,41 +82,47 @@ func New(config Config) (node *Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("replicate: read the terms of group %d: %w", config.Group, err)
 	}
-	hidden := hideEnd(&config, &known)
+	hidden, promised := hideEnd(&config, &known)
 	stored, _ := config.Log.HardState(config.Group)
 	state, err := initialState(stored, config.Applied, &known)
 	if err != nil {
 		return nil, fmt.Errorf("group %d: %w", config.Group, err)
 	}
-	ring := newRing(config.Recent, config.OnRecent)
 	n := &Node{
-		config: config,
-		ring:   ring,
-		hidden: hidden,
-		storage: &storage{
-			group: config.Group, log: config.Log, ring: ring,
-			terms: known, state: state, members: config.Members.clone(), feeder: config.Feeder,
-		},
-		loggedState: stored,
-		hardState:   state,
-		applied:     config.Applied,
-		history:     config.History.orOnly(config.Applied),
-		dirty:       true,
-
-		contacts:       make(map[uint64]contact),
-		snapshots:      make(map[uint64]uint64),
-		delayedAppends: make(appendsByMirror),
-		commitSentAt:   make(map[uint64]uint64),
-		heartbeatMatch: make(map[uint64]uint64),
+		view:    view{id: config.ID, hardState: state, applied: config.Applied, intendedCopies: config.Copies},
+		config:  config,
+		dirty:   true,
+		history: config.History.orOnly(config.Applied),
+		hidden:  hidden,
 	}
-	n.collect, n.storage.pacedUpTo = n.collectMatch, n.pacedUpTo
+	n.storage = &storage{
+		group: config.Group, log: config.Log, ring: newRing(config.Recent, config.OnRecent),
+		terms: known, state: state, members: config.Members.clone(),
+	}
+	n.connectParts(stored, promised)
 	// New doesn't search the log for its last landmark, so the last entry counts as one. An index that is too high
 	// is safe.
-	n.assumeLandmark()
-	n.fence = stored.Term // The stored term may be a fence that was set before the restart.
+	n.landmarks.assumeAtEnd()
 	defer n.recoverRaft(&err)
-	n.raft, err = raft.NewRawNode(config.raft(n.storage, raftLogger{config.Logger.With("group", config.Group)}))
+	n.raft, err = raft.NewRawNode(config.raft(n.storage))
 	return n, err
+}
+
+// connectParts creates the Node's parts, each with the others that it needs. stored is the log's hard state.
+func (n *Node) connectParts(stored HardState, promised entry.Position) {
+	c, v, s := &n.config, &n.view, n.storage
+	s.pacer = pacer{feeder: c.Feeder, ring: s.ring, sizes: &s.sizes, applied: &v.applied}
+	n.writer = logWriter{group: c.Group, log: c.Log, notify: c.Notify, terms: &s.terms, logged: stored}
+	// The stored term may be a fence that was set before the restart.
+	n.fence = fence{view: v, writer: &n.writer, term: stored.Term}
+	n.promise = promise{view: v, end: promised}
+	n.contacts = contacts{view: v, last: map[uint64]contact{}}
+	n.changes = MemberChanges{view: v}
+	n.quorums = quorums{view: v, writer: &n.writer, fence: &n.fence, contacts: &n.contacts, changes: &n.changes}
+	n.quorums.collect = n.quorums.collectMatch
+	n.landmarks = landmarks{terms: &s.terms, promise: &n.promise, isLandmark: c.IsLandmark}
+	n.outbox = newOutbox(c, v, &n.contacts, &n.changes)
+	n.transfers = Transfers{view: v, contacts: &n.contacts, distant: &n.outbox.distant, sending: map[uint64]uint64{}}
 }
 
 // initialState returns the hard state with which raft starts.
@@ -211,7 +162,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
 		return 0, ErrBusy
 	}
-	if n.mayLoseSecondVoter() { // A group of two voters is changing its members.
+	if n.changes.mayLoseSecondVoter() { // A group of two voters is changing its members.
 		return 0, ErrBusy
 	}
 	defer n.recoverRaft(&err)
@@ -221,7 +172,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	n.uncommitted += uint64(len(payload))
 	n.proposed++
 	n.dirty = true
-	return n.storage.terms.last + n.proposed, nil
+	return n.lastProposed(), nil
 }
 
 // refusal returns the error for a proposal that raft dropped.
@@ -245,20 +196,21 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 		return n.err
 	}
 	// A member that has discarded its log ignores some messages until it has caught up: see Config.Promised.
-	if message != nil && n.breaksPromise(message) {
+	if message != nil && n.promise.isBrokenBy(message) {
 		return nil
 	}
-	if err := n.check(message); err != nil {
+	if err := checkMessage(message, n.id); err != nil {
 		return err
 	}
-	if n.isBelowFence(message) || n.writes.awaitsSame(message, &n.storage.terms) {
+	if err := checkForLoss(&n.view, message); err != nil {
+		return n.fail(err)
+	}
+	if n.fence.refuses(message) || n.writer.pending.awaitsSame(message, &n.storage.terms) {
 		return nil
 	}
-	// Lower the message's commit index to Config.CommitLimit, beyond which a standby must not apply. Then record that
-	// the sender has answered, and note whether the sender needs an ack even if that ack repeats the last one.
 	n.limitCommit(message)
-	n.noteContact(message)
-	n.noteAckWanted(message)
+	n.contacts.note(message)
+	n.outbox.acks.noteIncoming(message)
 	// This context marks a response that a mirror has sent without a heartbeat: see AskLeader.
 	if message.GetType() == raftpb.MsgHeartbeatResp && string(message.GetContext()) == unsolicitedContext {
 		message.Context = nil // raft would parse any context as a read number.
@@ -280,18 +232,15 @@ func (n *Node) Step(message *raftpb.Message) (err error) {
 func (n *Node) Checkpointed(at entry.Position) {
 	if at.Index > n.storage.terms.floor().Index {
 		n.storage.terms.raise(at)
-		n.sizes.raise(at.Index)
+		n.storage.sizes.raise(at.Index)
 	}
 }
 
 // Ring returns the cache of the group's recent entries.
-func (n *Node) Ring() *Ring { return n.ring }
+func (n *Node) Ring() *Ring { return n.storage.ring }
 
 // InFlight returns how many entries were handed to the log and are not durable yet.
-func (n *Node) InFlight() int { return n.writes.entries }
-
-// Err returns the reason why the Node failed, or nil.
-func (n *Node) Err() error { return n.err }
+func (n *Node) InFlight() int { return n.writer.pending.entries }
 
 // Role is a member's role in its group.
 type Role uint8
@@ -351,7 +300,7 @@ func (n *Node) Status() Status {
 	s := Status{
 		Role: n.role, Leader: n.leader, Term: n.hardState.Term, Commit: n.hardState.Commit,
 		Applied: n.applied, Last: n.storage.terms.end(), Floor: n.storage.terms.floor().Index,
-		InFlightWrites: n.writes.len(), InFlightEntries: n.writes.entries, InFlightBytes: n.writes.bytes,
+		InFlightWrites: n.writer.pending.len(), InFlightEntries: n.writer.pending.entries, InFlightBytes: n.writer.pending.bytes,
 		Uncommitted: n.uncommitted, Err: n.err,
 	}
 	if n.err != nil {
@@ -364,7 +313,7 @@ func (n *Node) Status() Status {
 func (n *Node) fail(reason error) error {
 	if n.err == nil {
 		n.err = fmt.Errorf("%w: group %d: %w", ErrFailed, n.config.Group, reason)
-		n.outbox = nil
+		n.outbox.messages = nil
 	}
 	return n.err
 }

@@ -146,8 +146,8 @@ func TestAnUnreadableEntryFailsTheGroup(t *testing.T) {
 		t.Errorf("advance returned %v, want ErrFailed with the log's error", err)
 	}
 	m.node.Tick()
-	if !errors.Is(m.node.Err(), m.log.failure) {
-		t.Errorf("Err() = %v, want the log's error", m.node.Err())
+	if !errors.Is(m.node.Status().Err, m.log.failure) {
+		t.Errorf("Status().Err = %v, want the log's error", m.node.Status().Err)
 	}
 }
 

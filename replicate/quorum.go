@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 )
 
@@ -40,7 +39,7 @@ func (q Quorum) disks(copies int) int {
 // commit index. The node's owner calls it after each Advance. It costs O(members). The condition for
 // confirming an entry depends on the quorum n:
 //
-//   - QuorumLeader: the entry is on this member's disk, and HeardFromMajority is true.
+//   - QuorumLeader: the entry is on this member's disk, and a majority answers this leader.
 //   - 1 < n < majority: n voters each have the entry on disk, and also an entry of this term.
 //   - QuorumMajority, or an n that equals the majority: the entry is committed. Being on the disks
 //     is not enough: an entry of an earlier term is safe only once an entry of this term is on a
@@ -78,40 +77,59 @@ func (q Quorum) disks(copies int) int {
 //   - After this member has proposed or applied a membership change, until a later entry of this
 //     term is committed. Only then does a majority know how many log positions an election has to
 //     compare.
-//   - For QuorumLeader, while HeardFromMajority is false. The other members may have a new leader by then.
-func (n *Node) ConfirmedIndex(q Quorum) uint64 {
-	if n.err != nil {
+//   - For QuorumLeader, while no majority answers this leader. The others may have a new leader by then.
+func (n *Node) ConfirmedIndex(q Quorum) uint64 { return n.quorums.confirmedIndex(q) }
+
+// SetCopies changes Config.Copies.
+func (n *Node) SetCopies(copies int) { n.intendedCopies = copies }
+
+// quorums counts the disks that hold each entry, and so decides which entries are confirmed.
+type quorums struct {
+	view     *view
+	writer   *logWriter
+	fence    *fence
+	contacts *contacts
+	changes  *MemberChanges
+
+	// Each call of match reuses these two, to avoid allocations. collect is the method collectMatch.
+	matches []uint64
+	collect func(uint64, raft.ProgressType, tracker.Progress)
+}
+
+// confirmedIndex implements Node.ConfirmedIndex, which gives the rules.
+func (c *quorums) confirmedIndex(q Quorum) uint64 {
+	if c.view.err != nil {
 		return 0
 	}
-	voters := len(n.storage.members.Voters)
-	needed := q.disks(max(n.config.Copies, voters))
+	voters := len(c.view.storage.members.Voters)
+	needed := q.disks(c.view.copies())
 	majority := voters/2 + 1 // the disks that raft needs for a commit
-	commit := n.hardState.Commit
+	commit := c.view.hardState.Commit
 	switch {
-	case n.role == Leader && needed == majority && voters > 1 && !n.MembersDurable():
+	case c.view.role == Leader && needed == majority && voters > 1 && !c.changes.Durable():
 		// The former voters may have committed these entries on fewer disks, and a new voter may still lack them.
-		return min(n.Match(needed), commit)
+		return min(c.match(needed), commit)
 	case q == QuorumMajority && needed == majority: // A mirror knows the commit index too.
 		return commit
-	case n.role != Leader:
+	case c.view.role != Leader:
 		return 0
 	case needed == majority:
 		return commit
 	case needed > majority:
-		return min(n.Match(needed), commit)
+		return min(c.match(needed), commit)
 	}
 
 	// The quorum is below the majority.
-	if n.electionMayMiss(q) {
+	if c.electionMayMiss(q) {
 		return commit
 	}
 	var stored uint64
 	if q == QuorumLeader {
-		stored = n.durable()
+		stored = c.writer.durable()
 	} else {
-		stored = n.Match(needed)
+		stored = c.match(needed)
 	}
-	if !n.storage.terms.isKnownOfTerm(stored, n.hardState.Term) {
+	if !c.view.storage.terms.isKnownOfTerm(stored, c.view.hardState.Term) {
 		return commit
 	}
 	return max(stored, commit)
@@ -119,150 +137,47 @@ func (n *Node) ConfirmedIndex(q Quorum) uint64 {
 
 // electionMayMiss reports whether the next election might miss an entry that only a quorum below the majority has.
 // ConfirmedIndex lists the cases with their reasons.
-func (n *Node) electionMayMiss(q Quorum) bool {
-	if n.transferred {
+func (c *quorums) electionMayMiss(q Quorum) bool {
+	if c.view.transferred {
 		return true
 	}
-	if n.hardState.Term < n.fence {
+	if c.fence.isAhead() {
 		return true
 	}
 	// A majority knows the current members once it has committed an entry of this term that follows their last change.
-	commit := n.hardState.Commit
-	changeIsSettled := commit > n.membersChangedAt && n.applied.Index >= n.membersChangedAt
-	if !changeIsSettled || n.storage.terms.at(commit) != n.hardState.Term {
+	commit := c.view.hardState.Commit
+	changeIsSettled := commit > c.changes.at && c.view.applied.Index >= c.changes.at
+	if !changeIsSettled || c.view.storage.terms.at(commit) != c.view.hardState.Term {
 		return true
 	}
-	return q == QuorumLeader && !n.HeardFromMajority()
+	return q == QuorumLeader && !c.contacts.heardFromMajority()
 }
 
-// SetCopies changes Config.Copies.
-func (n *Node) SetCopies(copies int) { n.config.Copies = copies }
-
-// Match returns the highest index that is on the disks of at least the given number of voters, as far
+// match returns the highest index that is on the disks of at least the given number of voters, as far
 // as this leader knows. It returns 0 if this member does not lead, or if the group has too few voters.
 //
-// For example, if three voters have the log up to 10, 9 and 7, Match(1) is 10, Match(2) is 9, and Match(3) is 7.
-func (n *Node) Match(count int) uint64 {
-	if n.err != nil || n.role != Leader || count < 1 {
+// For example, if three voters have the log up to 10, 9 and 7, match(1) is 10, match(2) is 9, and match(3) is 7.
+func (c *quorums) match(count int) uint64 {
+	if !c.view.leads() || count < 1 {
 		return 0
 	}
-	n.matches = n.matches[:0]
-	n.raft.WithProgress(n.collect)
-	if count > len(n.matches) {
+	c.matches = c.matches[:0]
+	c.view.raft.WithProgress(c.collect)
+	if count > len(c.matches) {
 		return 0
 	}
-	slices.Sort(n.matches)
-	return n.matches[len(n.matches)-count]
+	slices.Sort(c.matches)
+	return c.matches[len(c.matches)-count]
 }
 
-// collectMatch appends a voter's match index to n.matches. Match calls it through n.collect, which saves an
-// allocation. For this member it uses the durable index instead, because raft counts a new leader's whole log as
-// matched, even if the leader won the election before its own fsync finished.
-func (n *Node) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progress) {
+// collectMatch appends a voter's match index to matches. For this member it uses the durable index instead, because
+// raft counts a new leader's whole log as matched, even if the leader won the election before its own fsync finished.
+func (c *quorums) collectMatch(id uint64, kind raft.ProgressType, p tracker.Progress) {
 	if kind != raft.ProgressTypePeer {
 		return
 	}
-	if id == n.config.ID {
-		p.Match = n.durable()
+	if id == c.view.id {
+		p.Match = c.writer.durable()
 	}
-	n.matches = append(n.matches, p.Match)
-}
-
-// durable returns the index up to which this member's log is on its disk.
-func (n *Node) durable() uint64 {
-	// first is the lowest index among the writes that are not durable yet, or 0.
-	if first := n.writes.first(); first != 0 {
-		return first - 1
-	}
-	return n.storage.terms.last
-}
-
-// contact records the tick and the term of a member's last answer.
-type contact struct {
-	tick, term uint64
-	down       bool // PeerDown was called after that answer
-}
-
-// noteContact records a response from a member. The response proves that the member knew no leader
-// of a later term when it sent the response. An unsolicited response (see AskLeader) answers no message of this
-// leader, so it doesn't count.
-func (n *Node) noteContact(m *raftpb.Message) {
-	switch m.GetType() {
-	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp, raftpb.MsgVoteResp:
-		if n.storage.members.Has(m.GetFrom()) && string(m.GetContext()) != unsolicitedContext {
-			n.contacts[m.GetFrom()] = contact{tick: n.ticks, term: m.GetTerm()}
-		}
-	}
-}
-
-// PeerDown records that the connection to a member broke. Until the member answers again, this leader
-// must assume that the member may follow another leader.
-func (n *Node) PeerDown(id uint64) {
-	if c, known := n.contacts[id]; known {
-		c.down = true
-		n.contacts[id] = c
-	}
-}
-
-// isReachable reports whether a member has answered in this term within an election
-// timeout.
-func (n *Node) isReachable(id uint64) bool {
-	if id == n.config.ID {
-		return true
-	}
-	c := n.contacts[id]
-	return c.term == n.hardState.Term && n.ticks-c.tick < electionTick
-}
-
-// isInLease reports whether a member answered so recently that it cannot have voted for
-// another leader yet.
-func (n *Node) isInLease(id uint64) bool {
-	if id == n.config.ID {
-		return true
-	}
-	c := n.contacts[id]
-	return n.isReachable(id) && !c.down && n.ticks-c.tick < leaseTicks
-}
-
-// HeardFromMajority reports whether a majority of the voters, including this member, has responded in
-// this term within an election timeout. raft's own activity flags are unsuitable: a leader clears
-// them once per timeout, so they are briefly unset even while responses keep coming.
-func (n *Node) HeardFromMajority() bool { return n.storage.members.hasMajority(n.isReachable) }
-
-// HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a
-// majority of the voters, including this member, answered so recently that none of them can
-// have elected another leader. A mirror looks for a new leader only after LeaderTimeout (see package
-// elect), or when its connection to this broker breaks. A leader without the lease may have been
-// deposed without knowing it.
-func (n *Node) HoldsLease() bool { return n.storage.members.hasMajority(n.isInLease) }
-
-// Mirror is the leader's view of another member.
-type Mirror struct {
-	ID      uint64
-	Learner bool
-	// Match is the index up to which the member's disk holds the leader's log. Next is the
-	// index of the next entry to send to the member.
-	Match, Next uint64
-	// Heard is true if the member answered within an election timeout.
-	Heard bool
-	// NeedsSnapshot is true if the member needs entries that the log no longer has.
-	NeedsSnapshot bool
-}
-
-// Mirrors appends the leader's view of each other member to dst, sorted by id. It appends nothing
-// if this member does not lead. It is used for status and for balancing leaders.
-func (n *Node) Mirrors(dst []Mirror) []Mirror {
-	if n.err != nil || n.role != Leader {
-		return dst
-	}
-	n.raft.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
-		if id == n.config.ID {
-			return
-		}
-		dst = append(dst, Mirror{
-			ID: id, Learner: kind == raft.ProgressTypeLearner, Match: p.Match, Next: p.Next,
-			Heard: n.isReachable(id), NeedsSnapshot: p.Next <= n.storage.terms.floor().Index,
-		})
-	})
-	return dst
+	c.matches = append(c.matches, p.Match)
 }

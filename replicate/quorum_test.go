@@ -23,7 +23,7 @@ func TestALeaderHoldsItsLeaseWhileAMajorityAnswers(t *testing.T) {
 		leader.node.Tick()
 	}
 	expect("no mirror answers", false)
-	if !leader.node.HeardFromMajority() {
-		t.Error("HeardFromMajority became false before the election timeout")
+	if !leader.node.contacts.heardFromMajority() {
+		t.Error("heardFromMajority became false before the election timeout")
 	}
 }

@@ -18,28 +18,34 @@ func (n *Node) ReadIndex(number uint64) {
 		return
 	}
 	defer n.recoverRaft(&n.err)
-	n.dirty, n.readAsked = true, number
+	n.dirty, n.reads.asked = true, number
 	n.raft.ReadIndex(binary.BigEndian.AppendUint64(nil, number))
-}
-
-// repeatReadIndex repeats a pending request after a membership change. This is needed if the leader has
-// become the only voter, because raft then never confirms the earlier requests.
-func (n *Node) repeatReadIndex() {
-	if n.readAsked > n.readConfirmed {
-		n.ReadIndex(n.readAsked)
-	}
 }
 
 // ReadConfirmed returns the number of the latest confirmed ReadIndex request. "Confirmed" means that
 // this member is known to have been the leader when the request was made, and that it has applied
 // everything that any leader had committed by then. A request may stay unconfirmed forever if it was
 // made before this member last became leader.
-func (n *Node) ReadConfirmed() uint64 {
-	// readStates holds the requests that a majority has answered. Each has the commit index at the time of the
-	// request (Index), and the request's number (RequestCtx).
-	for len(n.readStates) > 0 && n.readStates[0].Index <= n.applied.Index {
-		n.readConfirmed = max(n.readConfirmed, binary.BigEndian.Uint64(n.readStates[0].RequestCtx))
-		n.readStates = n.readStates[1:]
+func (n *Node) ReadConfirmed() uint64 { return n.reads.confirmedAt(n.applied.Index) }
+
+// readRequests tracks the numbered requests of ReadIndex.
+type readRequests struct {
+	asked, confirmed uint64 // the numbers of the newest request, and of the newest confirmed one
+	// answered holds the requests that a majority has answered, but whose entries are not applied yet. Each has the
+	// commit index at the time of the request (Index), and the request's number (RequestCtx).
+	answered []raft.ReadState
+}
+
+// pending returns the number of the newest request, and whether that request is still unconfirmed.
+func (r *readRequests) pending() (number uint64, isPending bool) {
+	return r.asked, r.asked > r.confirmed
+}
+
+// confirmedAt returns the number of the newest request that is confirmed once the log is applied up to an index.
+func (r *readRequests) confirmedAt(applied uint64) uint64 {
+	for len(r.answered) > 0 && r.answered[0].Index <= applied {
+		r.confirmed = max(r.confirmed, binary.BigEndian.Uint64(r.answered[0].RequestCtx))
+		r.answered = r.answered[1:]
 	}
-	return n.readConfirmed
+	return r.confirmed
 }

@@ -18,23 +18,23 @@ import (
 //   - A follower retains the last RetainFollower bytes of the log, because it may lead next and does
 //     not know the other members' positions.
 func (n *Node) RetainFrom() uint64 {
-	if n.err != nil || n.role != Leader {
-		return min(n.applied.Index, n.sizes.back(n.config.RetainFollower))
+	if !n.leads() {
+		return min(n.applied.Index, n.storage.sizes.back(n.config.RetainFollower))
 	}
 	keep := n.applied.Index
 	n.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if id == n.config.ID || p.Match >= keep {
+		if id == n.id || p.Match >= keep {
 			return
 		}
-		if at, sending := n.snapshots[id]; sending && !n.IsDistant(id) && !n.config.IsSlow(id) {
+		if at, sending := n.transfers.sending[id]; sending && !n.Distant().Has(id) && !n.config.IsSlow(id) {
 			keep = min(keep, max(p.Match, at))
 			return
 		}
 		bound := n.config.RetainUnreachable
-		if n.isReachable(id) && !n.IsDistant(id) {
+		if n.contacts.isReachable(id) && !n.Distant().Has(id) {
 			bound = n.config.RetainReachable
 		}
-		keep = min(keep, max(p.Match, n.sizes.back(bound)))
+		keep = min(keep, max(p.Match, n.storage.sizes.back(bound)))
 	})
 	return keep
 }

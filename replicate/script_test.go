@@ -124,7 +124,7 @@ func (s *script) control(d *datadriven.TestData, m *member) bool {
 	case "paused":
 		m.node.Paused()
 	case "need-snapshot":
-		s.printf("%d", m.node.NeedSnapshot(nil))
+		s.printf("%d", m.node.Transfers().Needed(nil))
 	case "retain-from":
 		s.printf("%d", m.node.RetainFrom())
 	case "raise-term":
@@ -138,12 +138,12 @@ func (s *script) control(d *datadriven.TestData, m *member) bool {
 	case "transfer":
 		s.report(m, m.node.TransferLeader(to))
 	case "send-commits":
-		m.node.SendCommits(func(id uint64) bool { return id == to })
+		m.node.Outbox().SendCommits(func(id uint64) bool { return id == to })
 	case "send-delayed":
-		s.printf("delayed %v", m.node.AppendsDelayed())
-		m.node.SendDelayed()
+		s.printf("delayed %v", m.node.Outbox().AppendsDelayed())
+		m.node.Outbox().SendDelayed()
 	case "expect-quorum":
-		m.node.ExpectQuorum(QuorumAll)
+		m.node.Outbox().ExpectQuorum(QuorumAll)
 	case "unreachable":
 		m.node.ReportUnreachable(to)
 	case "confirmed":
@@ -153,7 +153,7 @@ func (s *script) control(d *datadriven.TestData, m *member) bool {
 		}
 		s.printf("majority %d, all %d", m.node.ConfirmedIndex(QuorumMajority), m.node.ConfirmedIndex(QuorumAll))
 	case "members-durable":
-		s.printf("%v", m.node.MembersDurable())
+		s.printf("%v", m.node.MemberChanges().Durable())
 	case "members":
 		s.report(m, m.change(d))
 	case "install":
@@ -268,7 +268,7 @@ func (s *script) advance(m *member) {
 func (s *script) flush(m *member) {
 	for {
 		s.advance(m)
-		if len(m.log.waiting)+len(m.completions)+len(m.installed) == 0 || m.node.Err() != nil {
+		if len(m.log.waiting)+len(m.completions)+len(m.installed) == 0 || m.node.Status().Err != nil {
 			return
 		}
 		m.log.sync(-1)

@@ -3,7 +3,6 @@ package replicate
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 )
@@ -20,6 +19,13 @@ import (
 // neither applies the entry nor votes before its fsync. After that fsync, a majority has the entry, and so has
 // every later leader. If the mirror crashes before its fsync, nobody has acted on the entry.
 
+// sharedSyncs tells some mirrors of their leader's fsyncs.
+type sharedSyncs struct {
+	view    *view
+	changes *MemberChanges
+	mirrors []sharedSync
+}
+
 // sharedSync is a mirror that learns of the leader's fsyncs.
 type sharedSync struct {
 	id    uint64
@@ -29,63 +35,59 @@ type sharedSync struct {
 
 // ShareSyncs lets a mirror commit entries before the leader does, for the next second. That costs one more message for
 // each fsync. It has no effect unless the group has three voters, and the mirror is one of them.
-func (n *Node) ShareSyncs(id uint64) {
-	at := slices.IndexFunc(n.sharing, func(s sharedSync) bool { return s.id == id })
-	if at < 0 {
-		at = len(n.sharing)
-		n.sharing = append(n.sharing, sharedSync{id: id})
-	}
-	// Further calls within the same tick have nothing to do.
-	if until := n.ticks + ticksPerSecond; n.sharing[at].until != until {
-		n.sharing[at].until = until
+func (o *Outbox) ShareSyncs(id uint64) {
+	if o.syncs.extend(id) {
 		// The leader may delay its appends to a mirror (see lazy_append.go). Stop that for the same second.
-		n.SendCommits(func(other uint64) bool { return other == id })
+		o.SendCommits(func(other uint64) bool { return other == id })
 	}
 }
 
-// shareSyncs tells the mirrors of a new fsync. REQUIRES: the outbox is empty.
-func (n *Node) shareSyncs() {
-	n.sharing = slices.DeleteFunc(n.sharing, func(s sharedSync) bool { return s.until < n.ticks })
-	if len(n.sharing) == 0 || n.role != Leader {
+// extend shares the fsyncs of the next second with a mirror. It returns false for further calls within the same tick.
+func (s *sharedSyncs) extend(id uint64) (extended bool) {
+	at := slices.IndexFunc(s.mirrors, func(mirror sharedSync) bool { return mirror.id == id })
+	if at < 0 {
+		at = len(s.mirrors)
+		s.mirrors = append(s.mirrors, sharedSync{id: id})
+	}
+	until := s.view.ticks + ticksPerSecond
+	extended = s.mirrors[at].until != until
+	s.mirrors[at].until = until
+	return extended
+}
+
+// report tells the mirrors of a new fsync. REQUIRES: the outbox is empty.
+func (s *sharedSyncs) report(transport Transport) {
+	s.mirrors = slices.DeleteFunc(s.mirrors, func(mirror sharedSync) bool { return mirror.until < s.view.ticks })
+	if len(s.mirrors) == 0 || s.view.role != Leader {
 		return
 	}
 	// The leader's own Match is the last index that it has synced. Reporting it helps only if it is not committed
 	// yet, and is safe only if the entry is of this term.
-	synced, term := n.progressOf(n.config.ID).Match, n.hardState.Term
-	if synced <= n.hardState.Commit || n.storage.terms.at(synced) != term {
+	synced, term := s.view.progressOf(s.view.id).Match, s.view.hardState.Term
+	if synced <= s.view.hardState.Commit || s.view.storage.terms.at(synced) != term {
 		return
 	}
-	for i := range n.sharing {
-		s := &n.sharing[i]
-		if s.told >= synced || !n.isMajorityWith(s.id) {
+	for i := range s.mirrors {
+		mirror := &s.mirrors[i]
+		if mirror.told >= synced || !s.isMajorityWith(mirror.id) {
 			continue
 		}
-		if p := n.progressOf(s.id); p.State != tracker.StateReplicate || p.Next <= synced {
+		if p := s.view.progressOf(mirror.id); p.State != tracker.StateReplicate || p.Next <= synced {
 			continue // raft has not sent the entry to this mirror, or still searches for the end of the mirror's log.
 		}
-		s.told = synced
+		mirror.told = synced
 		// Send this append in a call of its own. Otherwise Coalesce could combine it with the appends to other
 		// members, and they would get a commit index that is valid only for this mirror.
-		box := &messageBox{kind: raftpb.MsgApp, to: s.id, from: n.config.ID, term: term, logTerm: term, index: synced, commit: synced}
-		n.config.Transport.Send([]*raftpb.Message{box.message()})
+		box := &messageBox{kind: raftpb.MsgApp, to: mirror.id, from: s.view.id, term: term, logTerm: term, index: synced, commit: synced}
+		transport.Send([]*raftpb.Message{box.message()})
 	}
 }
 
 // isMajorityWith reports whether this leader and a mirror are two of three voters, and no change of that is pending.
-func (n *Node) isMajorityWith(id uint64) bool {
-	m := &n.storage.members
-	if len(m.Voters) != 3 || len(m.VotersOutgoing) > 0 || !n.MembersDurable() {
+func (s *sharedSyncs) isMajorityWith(id uint64) bool {
+	m := &s.view.storage.members
+	if len(m.Voters) != 3 || len(m.VotersOutgoing) > 0 || !s.changes.Durable() {
 		return false
 	}
-	return slices.Contains(m.Voters, id) && slices.Contains(m.Voters, n.config.ID)
-}
-
-// progressOf returns what this leader knows of a member's log, or zero.
-func (n *Node) progressOf(id uint64) (progress tracker.Progress) {
-	n.raft.WithProgress(func(other uint64, _ raft.ProgressType, p tracker.Progress) {
-		if other == id {
-			progress = p
-		}
-	})
-	return progress
+	return slices.Contains(m.Voters, id) && slices.Contains(m.Voters, s.view.id)
 }

@@ -50,7 +50,7 @@ func TestAMirrorCommitsAloneOnlyAsOneOfThreeVoters(t *testing.T) {
 			if c.pending != nil {
 				testsupport.Must(t, leader.node.ProposeConfChange(c.pending))
 			}
-			leader.node.ShareSyncs(2)
+			leader.node.Outbox().ShareSyncs(2)
 			index, err := leader.node.Propose([]byte("x"))
 			testsupport.Must(t, errors.Join(err, leader.advance()))
 			if c.unsynced != 1 {

@@ -179,17 +179,17 @@ func (s *simulation) step() {
 		s.round(m)
 	case n < 38:
 		s.steer(m)
-	case n < 60 && m.up && m.node.Err() == nil:
+	case n < 60 && m.up && m.node.Status().Err == nil:
 		switch s.random.IntN(5) {
 		case 2:
-			m.node.ShareSyncs(m.config.ID%uint64(len(s.members)) + 1)
+			m.node.Outbox().ShareSyncs(m.config.ID%uint64(len(s.members)) + 1)
 		case 0:
-			m.node.ExpectQuorum(QuorumAll)
+			m.node.Outbox().ExpectQuorum(QuorumAll)
 		case 1:
 			to := uint64(s.random.IntN(len(s.members)) + 1)
-			m.node.SendCommits(func(id uint64) bool { return id == to })
+			m.node.Outbox().SendCommits(func(id uint64) bool { return id == to })
 		default:
-			m.node.SendDelayed()
+			m.node.Outbox().SendDelayed()
 		}
 		s.advance(m)
 	case n < 420: // Usually deliver the oldest message.

@@ -101,7 +101,7 @@ func (s *simulation) strict() bool { return s.plan.held && !s.plan.impatient }
 // checkpoint raises a member's floor (the index of its checkpoint), either as far as RetainFrom
 // allows or to the last applied entry.
 func (s *simulation) checkpoint(m *simMember) {
-	if !m.up || m.node.Err() != nil {
+	if !m.up || m.node.Status().Err != nil {
 		return
 	}
 	to := uint64(len(m.applied))
@@ -125,11 +125,11 @@ type stream struct {
 
 // offer begins to send a leader's newest checkpoint to all mirrors that need it.
 func (s *simulation) offer(m *simMember) {
-	if !m.up || m.node.Err() != nil {
+	if !m.up || m.node.Status().Err != nil {
 		return
 	}
-	for _, id := range m.node.NeedSnapshot(nil) {
-		m.node.SnapshotStarted(id, m.log.floor)
+	for _, id := range m.node.Transfers().Needed(nil) {
+		m.node.Transfers().Started(id, m.log.floor)
 		s.streams = append(s.streams, stream{m, s.members[id-1], m.log.newest()})
 	}
 }
@@ -144,10 +144,10 @@ func (s *simulation) stream() {
 	s.streams = slices.Delete(s.streams, i, i+1)
 	defer func() {
 		if c.from.up {
-			c.from.node.SnapshotEnded(c.to.config.ID)
+			c.from.node.Transfers().Ended(c.to.config.ID)
 		}
 	}()
-	if !c.to.up || c.to.node.Err() != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || (!s.faultsOff && s.random.IntN(5) == 0) {
+	if !c.to.up || c.to.node.Status().Err != nil || s.cut[[2]uint64{c.from.config.ID, c.to.config.ID}] || (!s.faultsOff && s.random.IntN(5) == 0) {
 		return
 	}
 	adopted, err := c.to.install(c.checkpoint)
@@ -169,7 +169,7 @@ func (s *simulation) reaches(a, b *simMember) bool {
 // its leader. Every running member that m can reach takes part, except leaders. The participants
 // fence off the old leader (they refuse its term), and the participant with the best log campaigns.
 func (s *simulation) round(m *simMember) {
-	if !m.up || m.node.Err() != nil || m.node.Status().Role == Leader {
+	if !m.up || m.node.Status().Err != nil || m.node.Status().Role == Leader {
 		return
 	}
 	if leader := m.node.Status().Leader; leader != 0 {
@@ -182,7 +182,7 @@ func (s *simulation) round(m *simMember) {
 	var part []*simMember
 	number := uint64(0)
 	for _, other := range s.members {
-		if !other.up || other.node.Err() != nil || !s.reaches(m, other) || other.node.Status().Role == Leader {
+		if !other.up || other.node.Status().Err != nil || !s.reaches(m, other) || other.node.Status().Role == Leader {
 			continue
 		}
 		part = append(part, other)
@@ -226,7 +226,7 @@ func (s *simulation) round(m *simMember) {
 
 // steer makes a random call on m's Node, from among the calls that an owner may make at any time.
 func (s *simulation) steer(m *simMember) {
-	if !m.up || m.node.Err() != nil {
+	if !m.up || m.node.Status().Err != nil {
 		return
 	}
 	other := s.members[s.random.IntN(len(s.members))].config.ID

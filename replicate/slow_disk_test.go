@@ -18,8 +18,8 @@ func TestAMirrorHoldsNoMoreForRepeatedProbesWhileItsDiskHangs(t *testing.T) {
 		testsupport.Must(t, m.node.Step(appendOf(1, 1, 500, 1))) // one that is rejected
 		testsupport.Must(t, m.advance())
 	}
-	if s := m.node.Status(); s.InFlightEntries != 1 || len(m.node.writes.queue[m.node.writes.head].responses) > 4 {
-		t.Fatalf("the mirror holds %d entries, with the writes %+v; want the first probe, and each response once", s.InFlightEntries, m.node.writes.queue)
+	if s := m.node.Status(); s.InFlightEntries != 1 || len(m.node.writer.pending.queue[m.node.writer.pending.head].responses) > 4 {
+		t.Fatalf("the mirror holds %d entries, with the writes %+v; want the first probe, and each response once", s.InFlightEntries, m.node.writer.pending.queue)
 	}
 	flush(t, m)
 	if len(m.sent) == 0 || m.sent[0].GetIndex() != 2 || m.sent[0].GetReject() {
@@ -46,12 +46,12 @@ func TestANewLeadersProbeIsTakenWhileOlderEntriesWaitForTheDisk(t *testing.T) {
 
 func TestNoMirrorIsLazyBesideASlowOne(t *testing.T) {
 	s, leader := lazyGroup(t)
-	leader.node.config.IsSlow = func(id uint64) bool { return id == 2 }
+	leader.node.outbox.lazy.isSlow = func(id uint64) bool { return id == 2 }
 	leader.node.Tick()
 	s.exchange(nil)
 	s.put("small")
 	s.advance(leader)
-	if leader.node.AppendsDelayed() {
+	if leader.node.Outbox().AppendsDelayed() {
 		t.Error("the leader delays an entry, although the commit then waits for the slow mirror")
 	}
 }

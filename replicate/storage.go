@@ -21,15 +21,25 @@ type storage struct {
 	log     Log
 	ring    *Ring
 	terms   terms
+	sizes   sizes
 	state   HardState
 	members Members
+	pacer   pacer // limits the rate of reads for mirrors that are far behind
+}
 
-	// pacedUpTo returns the last index of the paced (rate-limited) part of a read that starts at lo, or
-	// 0 if the read is not paced. Only reads for mirrors that are far behind are paced: see feed.go.
-	pacedUpTo func(lo uint64) (upto uint64)
-	feeder    Feeder
-	feeds     feeds
-	ticks     uint64
+// append records an entry that is being handed to the log. It replaces any entries from that index on.
+func (s *storage) append(e *raftpb.Entry) {
+	s.ring.put(e)
+	s.sizes.append(e.GetIndex(), len(e.GetData()))
+	s.terms.append(entry.Position{Term: e.GetTerm(), Index: e.GetIndex()})
+}
+
+// replace records that a checkpoint takes the place of all entries.
+func (s *storage) replace(at entry.Position, members Members) {
+	s.terms = terms{runs: []entry.Position{at}, last: at.Index}
+	s.members = members
+	s.ring.clear()
+	s.sizes = sizes{}
 }
 
 // unreadable wraps an error from the log. raft panics with it, and Node.recoverRaft catches it.
@@ -69,8 +79,8 @@ func (s *storage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if hi > s.terms.last+1 {
 		return nil, raft.ErrUnavailable
 	}
-	if upto := s.pacedUpTo(lo); upto > 0 {
-		return s.paced(lo, min(hi, upto+1), maxSize)
+	if upto := s.pacer.upTo(lo); upto > 0 {
+		return s.pacer.entries(lo, min(hi, upto+1), maxSize)
 	}
 	if entries, _ := take(s.ring.entry, lo, hi, maxSize); len(entries) > 0 {
 		return entries, nil

@@ -65,7 +65,7 @@ func (s *Source) describeGroup(id entry.GroupID, loop *raftgroup.Loop, node *rep
 	g.LastTerm, g.Floor, g.Latency = status.Last.Term, status.Floor, loop.Latency()
 	if status.Role == replicate.Leader {
 		for _, m := range node.Mirrors(nil) {
-			if node.IsDistant(m.ID) {
+			if node.Distant().Has(m.ID) {
 				continue // A standby has one lag for all groups.
 			}
 			g.Mirrors = append(g.Mirrors, apitypes.Mirror{

@@ -68,7 +68,7 @@ func (e *election) proposeChange(now time.Time) {
 		err := e.node.ProposeConfChange(change)
 		e.Logger.Info("changing the members of a group", "group", e.group, "change", change.GetType().String(),
 			"id", change.GetNodeId(), "broker", e.Layout.Name(change.GetNodeId()), "err", err)
-	case !e.node.MembersDurable():
+	case !e.node.MemberChanges().Durable():
 		// An empty entry follows the last change, because a member records on disk that a change is committed only
 		// when it stores a later entry. Until then, a crash of all members would bring back the old membership, so a
 		// removed member can't drop its replica.
@@ -164,7 +164,7 @@ func (e *election) nextPromotion(wanted map[string]uint64) *raftpb.ConfChange {
 	}
 	e.mirrors = e.node.Mirrors(e.mirrors[:0])
 	for _, mirror := range e.mirrors {
-		hasLastChange := mirror.Match > 0 && mirror.Match >= e.node.MembersChangedAt()
+		hasLastChange := mirror.Match > 0 && mirror.Match >= e.node.MemberChanges().LastIndex()
 		isReadyToVote := mirror.Learner && hasNearlyAll(mirror, last) && hasLastChange
 		if isReadyToVote && slices.Contains(slices.Collect(maps.Values(wanted)), mirror.ID) {
 			return confChange(raftpb.ConfChangeAddNode, mirror.ID)
@@ -286,7 +286,7 @@ func (e *election) newReplicasCaughtUp(ids map[string]uint64) bool {
 		if ids[name] != mirror.ID || !e.isNew(name) {
 			continue
 		}
-		if !mirror.Heard || mirror.NeedsSnapshot || mirror.Match < e.node.MembersChangedAt() {
+		if !mirror.Heard || mirror.NeedsSnapshot || mirror.Match < e.node.MemberChanges().LastIndex() {
 			return false
 		}
 	}

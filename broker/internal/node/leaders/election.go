@@ -110,7 +110,7 @@ func (e *election) AfterRound(ticked bool) {
 			return
 		}
 	}
-	if changes := e.node.MemberChanges(); ticked || changes != e.changes {
+	if changes := e.node.MemberChanges().Count(); ticked || changes != e.changes {
 		e.changes = changes
 		e.updateVoters(now)
 	}
@@ -241,7 +241,7 @@ func (e *election) TellCommits(to string) {
 	if to == layout.Self() {
 		return
 	}
-	e.node.SendCommits(func(id uint64) bool { return layout.Name(id) == to })
+	e.node.Outbox().SendCommits(func(id uint64) bool { return layout.Name(id) == to })
 }
 
 // NeverReached, Switching, Heard, Transfer and HasMember implement gateway.Peers, through which the group's gateway
@@ -254,10 +254,10 @@ func (e *election) Transfer(to string) error    { return e.elector.TransferTo(e.
 // HasMember reports whether the group still needs the member with the given raft id. It returns true for every id until
 // the last membership change is durable, because a removed member's vote may be needed until then.
 func (e *election) HasMember(id uint64) bool {
-	return e.node.Members().Has(id) || !e.node.MembersDurable()
+	return e.node.Members().Has(id) || !e.node.MemberChanges().Durable()
 }
 
-// ShareSyncs lets the named broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
+// ShareSyncs lets the named broker's replica commit entries before this leader does: see replicate.Outbox.ShareSyncs.
 // That broker can then confirm publishes without waiting for the leader's answer. Only queue groups confirm that way,
 // so the topology skips this. ShareSyncs implements gateway.Peers.
 func (e *election) ShareSyncs(with string) {
@@ -265,7 +265,7 @@ func (e *election) ShareSyncs(with string) {
 		return
 	}
 	if id := e.voterID(with); id != 0 {
-		e.node.ShareSyncs(id)
+		e.node.Outbox().ShareSyncs(id)
 	}
 }
 

@@ -47,7 +47,7 @@ type membershipVersion struct {
 }
 
 func (e *election) membershipVersion() membershipVersion {
-	return membershipVersion{e.Layout.Members(), e.node.MemberChanges()}
+	return membershipVersion{e.Layout.Members(), e.node.MemberChanges().Count()}
 }
 
 // tellVoters updates the raft node and the elector after a change of raft's members or of the layout.
@@ -55,7 +55,7 @@ func (e *election) tellVoters(now time.Time, m replicate.Members) {
 	layout := e.Layout
 	e.votes.Store(slices.Contains(m.Voters, layout.ID()) && !e.node.ReplaysPromised())
 	e.tellCopies()
-	e.node.SetDistant(layout.DistantIDs(m)) // the standbys
+	e.node.Distant().Set(layout.DistantIDs(m)) // the standbys
 	voters := e.voterNames(m)
 	e.elector.SetListeners(except(layout.Names(), voters...)) // The elector only informs these of new leaders.
 	if !slices.Equal(voters, e.voters) {

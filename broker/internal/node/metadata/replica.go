@@ -132,7 +132,7 @@ func (r *replica) AppendBatch(dst []byte, _ int64) []byte {
 	return topology.AppendBatch(dst, r.cluster.Clock.Date().UnixNano())
 }
 
-// Proposed lets distant mirrors commit the entry by themselves: see replicate.Node.ShareSyncs. A change waits until all
+// Proposed lets distant mirrors commit the entry by themselves: see replicate.Outbox.ShareSyncs. A change waits until all
 // brokers have applied it, and they would otherwise learn of the commit one round trip later.
 func (r *replica) Proposed() {
 	if r.node == nil || !r.loop.HasDistantMirrors() {
@@ -140,7 +140,7 @@ func (r *replica) Proposed() {
 	}
 	for _, id := range r.node.Members().Voters {
 		if id != r.layout.ID() {
-			r.node.ShareSyncs(id)
+			r.node.Outbox().ShareSyncs(id)
 		}
 	}
 }

@@ -212,7 +212,7 @@ func (s *Site) readEnd(l *raftgroup.Loop, node *replicate.Node, r reading, resul
 	l.SuspendProposals(max(min(r.Suspend, maxSuspension), s.haltLeft()))
 	term, end := l.Term(), node.Status().Last
 	switch {
-	case term == 0 || !node.MembersDurable():
+	case term == 0 || !node.MemberChanges().Durable():
 		close(result)
 	case !r.Proves:
 		result <- end

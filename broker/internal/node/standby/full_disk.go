@@ -104,7 +104,7 @@ func (s *Site) tellBacklog(ctx context.Context, asker string, r backlogRequest) 
 	}
 	leads, _ := raftgroup.Ask(ctx, l, func() bool {
 		if r.SkipsLog {
-			k.Node().SkipLog(standby.RaftID())
+			k.Node().Distant().SkipLog(standby.RaftID())
 			l.Rouse() // Only a tick begins the transfer.
 		}
 		return l.Term() != 0

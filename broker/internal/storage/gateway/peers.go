@@ -20,7 +20,7 @@ type Peers interface {
 	Transfer(to string) error
 	// TellCommits sends the commit index to a broker's replica of the group.
 	TellCommits(to string)
-	// ShareSyncs lets a broker's replica commit entries before this leader does: see replicate.Node.ShareSyncs.
+	// ShareSyncs lets a broker's replica commit entries before this leader does: see replicate.Outbox.ShareSyncs.
 	ShareSyncs(with string)
 	// HasMember reports whether a raft id belongs to a member of the group. It returns true for every id until the
 	// last change of members is durable. The reason is that a removed broker shuts its replica down when it gets the

@@ -51,7 +51,7 @@ func (s *streams) write(fx *queue.Effects, index uint64) {
 	if s.replica.Dispatcher != nil && s.hasReaders(fx.Streams) {
 		// Only the leader has a Dispatcher. Readers wait until their broker's replica learns of the commit, so the
 		// leader tells all mirrors now.
-		s.node.SendCommits(func(uint64) bool { return true })
+		s.node.Outbox().SendCommits(func(uint64) bool { return true })
 	}
 }
 

@@ -16,3 +16,12 @@ func (r Raft) LeaderTerm() uint64 {
 	}
 	return 0
 }
+
+// AppendsDelayed implements Consensus.
+func (r Raft) AppendsDelayed() bool { return r.Outbox().AppendsDelayed() }
+
+// SendDelayed implements Consensus.
+func (r Raft) SendDelayed() { r.Outbox().SendDelayed() }
+
+// ExpectQuorum implements Consensus.
+func (r Raft) ExpectQuorum(q replicate.Quorum) { r.Outbox().ExpectQuorum(q) }

@@ -53,7 +53,7 @@ func newSender(u *Transfers, r *Replica, term, mirror uint64, name string) *send
 		transfers: u, replica: r, group: k.Group(), id: base.RandomID(), term: term, mirror: mirror, name: name,
 		answers: make(chan message, 1), writable: make(chan struct{}, 1), started: time.Now(),
 	}
-	s.isDistant = k.Node().IsDistant(mirror)
+	s.isDistant = k.Node().Distant().Has(mirror)
 	s.at, s.state = k.Capture()
 	s.context, s.cancel = context.WithCancelCause(u.Context)
 	return s
@@ -67,7 +67,7 @@ func (s *sender) run() {
 	s.cancel(nil)
 	s.state = nil
 	s.replica.loop.Call(func() {
-		s.replica.checkpoints.Node().SnapshotEnded(s.mirror)
+		s.replica.checkpoints.Node().Transfers().Ended(s.mirror)
 		// Delay the next transfer even after a success: the mirror's raft response may still be in flight.
 		s.replica.retry[s.mirror] = s.replica.loop.Now().Add(transferRetry)
 	})

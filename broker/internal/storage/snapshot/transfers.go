@@ -146,14 +146,14 @@ func (u *Transfers) Stop() {
 // the leader has changed. Called on the group's loop.
 func (u *Transfers) Tick(r *Replica, now time.Time) {
 	node, status := r.checkpoints.Node(), r.checkpoints.Node().Status()
-	r.behind = node.NeedSnapshot(r.behind[:0])
+	r.behind = node.Transfers().Needed(r.behind[:0])
 	for _, id := range r.behind {
 		name := u.Peers.BrokerOf(id)
 		if name == "" || now.Before(r.retry[id]) || !u.Peers.AcceptsRaft(name) {
 			continue
 		}
 		if s := u.send(r, status.Term, id, name); s != nil {
-			node.SnapshotStarted(id, s.at)
+			node.Transfers().Started(id, s.at)
 		}
 	}
 	leads := status.Role == replicate.Leader
@@ -163,7 +163,7 @@ func (u *Transfers) Tick(r *Replica, now time.Time) {
 // send starts a transfer to a mirror. It returns nil if too many are running.
 func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 	topology := r.checkpoints.Group() == entry.Topology
-	isDistant := r.checkpoints.Node().IsDistant(id)
+	isDistant := r.checkpoints.Node().Distant().Has(id)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	others := 0
