@@ -42,7 +42,7 @@ type connection struct {
 	confirmed     *channel                 // publishes the client's messages of QoS 1 and 2
 	consumers     map[string]*channel      // by the names of their queues
 	subscriptions map[string]*subscription // by their filters; changed under the sender's mutex, for describe
-	hub           *hub
+	member        *hubMember               // nil before a clean session subscribes, and then constant
 	owed          owedRetained
 	sendsOrigin   bool   // the client has a subscription with No Local, or had one
 	key           []byte // the buffer of keyOf
@@ -52,10 +52,6 @@ type connection struct {
 	batch         batch
 	tickets       openTickets
 	packetSize    int // of the packet that the reader handles now, or waits to handle
-
-	// The hub owns these two fields, as scratch space of hub.Take.
-	matched   []*subscription // the subscriptions that match the hub's current message
-	isOffered bool            // the hub has given the sender messages, and its next Flush makes the sender send them
 
 	// These fields are safe for concurrent use.
 	answers  answers

@@ -21,7 +21,7 @@
 //	a connection that was replaced           fence.go, alarm.go
 //	the limits on replicated state           limits.go
 //	a message's stored form                  message.go
-//	clean sessions' messages                 hub.go, backlogs.go
+//	clean sessions' messages                 hub*.go, backlogs.go
 //	a will                                   will.go
 //	what operators see                       describe.go
 //	a lost majority, a memory alarm          watch.go

@@ -142,8 +142,7 @@ func (s *sender) appendMatched(matched []*subscription, ch *channel, d *messagin
 }
 
 // offer adds a message from the hub to the waiting messages. The hub can't wait for one slow client. So beyond
-// Config.SubscriberLimit, offer drops the message, or ends the connection. It sends nothing yet: the hub starts the
-// sending later, by a call of sender.written.
+// Config.SubscriberLimit, offer drops the message, or ends the connection. It sends nothing before sendOffered.
 func (s *sender) offer(o outgoing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -164,6 +163,13 @@ func (s *sender) offer(o outgoing) {
 	default:
 		s.push(o)
 	}
+}
+
+// sendOffered sends the messages of offer, as far as it can.
+func (s *sender) sendOffered() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pump()
 }
 
 // push appends a message. REQUIRES: mu held.

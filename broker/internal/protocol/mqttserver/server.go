@@ -67,11 +67,11 @@ type Server struct {
 	settingForm longlock.Mutex // held while setForm changes the topology
 	isFormSet   atomic.Bool    // this broker has proposed the form of its settings, or need not
 
+	hubs    hubTable
 	changed base.Signal // the sessions or the retained messages have changed
 	mu      struct {
 		sync.Mutex
 		holders map[uint64]*connection // the connections that have claimed a session, by their holders' ids
-		hubs    map[string]*hub        // by vhost
 	}
 }
 
@@ -80,7 +80,6 @@ func New(config Config) *Server {
 	s := &Server{Config: config, exchange: []byte(config.Exchange), connected: make(chan struct{}, 1)}
 	s.Sessions = mqttsessions.New(mqttsessions.Config{Store: s.Store, Queues: s.Transport.Service, CallContext: s.CallContext})
 	s.mu.holders = map[uint64]*connection{}
-	s.mu.hubs = map[string]*hub{}
 	// Without either setting, this broker leaves the cluster's form as it is.
 	s.isFormSet.Store(s.DotsSeparate == nil && s.Sparkplug == nil)
 	s.Store.WatchMQTT(s.mqttChanged)

@@ -127,7 +127,7 @@ func (s *subscription) end(ctx context.Context) error {
 	case c.persistent:
 		return s.endPersistent(ctx)
 	default:
-		c.WaitFor(func() { c.hub.remove(ctx, s) })
+		c.WaitFor(func() { c.member.hub.unsubscribe(ctx, s) })
 	}
 	return nil
 }
