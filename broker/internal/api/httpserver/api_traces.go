@@ -30,16 +30,19 @@ const (
 )
 
 func (s *traceHandlers) traceRoutes() []route {
-	change := func(did string, f traceChange) handler { return only(policymaking, s.changeTrace(did, f)) }
-	list := onGet(s.limiters.reads.limitAPI(unlessUnchecked(s.listTraces)))
+	list := s.limiters.reads.limitAPI(unlessUnchecked(s.listTraces))
+	get := s.limiters.reads.limitAPI(s.getTrace)
+	search := s.limiters.searches.limitAPI(s.searchTrace)
+	start := s.limiters.imports.limitAPI(only(policymaking, s.startTrace))
+	stop := only(policymaking, s.stopTrace)
+	remove := only(policymaking, s.deleteTrace)
 	return []route{
-		{"message-traces", managing, list},
-		{"message-traces/*", managing, list},
-		{"message-traces/*/*", managing, managed(s.limiters.reads.limitAPI(s.getTrace),
-			s.limiters.imports.limitAPI(change("trace started over http", startTrace)), change("trace deleted over http", deleteTrace))},
-		{"message-traces/*/*/stop", managing, onPost(change("trace stopped over http", stopTrace))},
+		{"message-traces", managing, onGet(list)},
+		{"message-traces/*", managing, onGet(list)},
+		{"message-traces/*/*", managing, managed(get, start, remove)},
+		{"message-traces/*/*/stop", managing, onPost(stop)},
 		{"message-traces/*/*/extend", policymaking, onPost(s.extendTrace)},
-		{"message-traces/*/*/stories", managing, onGet(s.limiters.searches.limitAPI(s.searchTrace))},
+		{"message-traces/*/*/stories", managing, onGet(search)},
 	}
 }
 
@@ -70,42 +73,60 @@ func (s *traceHandlers) getTrace(w http.ResponseWriter, r *http.Request, args []
 	}
 }
 
-// traceChange changes the trace that a request names.
-type traceChange func(context.Context, *tracing.Service, *apitypes.Trace) error
-
-func startTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
-	return service.Start(ctx, t.Vhost, t.Name, t.User, t.TraceRequest)
+// traceChange is a request that changes a trace.
+type traceChange struct {
+	service     *tracing.Service
+	vhost, name string
+	body        apitypes.TraceRequest
 }
 
-func stopTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
-	return service.Stop(ctx, t.Vhost, t.Name)
+// readTraceChange returns false if it has written an error response.
+func (s *traceHandlers) readTraceChange(w http.ResponseWriter, r *http.Request, args []string) (c traceChange, ok bool) {
+	c = traceChange{service: s.tracesOf(w, r, args), vhost: args[0], name: args[1]}
+	ok = c.service != nil && decode(w, r, &c.body)
+	return c, ok
 }
 
-func deleteTrace(ctx context.Context, service *tracing.Service, t *apitypes.Trace) error {
-	return service.Delete(ctx, t.Vhost, t.Name)
-}
-
-func (s *traceHandlers) changeTrace(did string, f traceChange) handler {
-	return func(w http.ResponseWriter, r *http.Request, args []string) {
-		t := apitypes.Trace{Vhost: args[0], Name: args[1], User: cmp.Or(viewerOf(r).name, users.Operator)}
-		if service := s.tracesOf(w, r, args); service != nil && decode(w, r, &t.TraceRequest) {
-			s.change(w, r, did, t.Name, func(r *http.Request) (bool, error) {
-				return r.Method == http.MethodPut, f(r.Context(), service, &t)
-			}, "vhost", t.Vhost)
-		}
+func (s *traceHandlers) startTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	c, ok := s.readTraceChange(w, r, args)
+	if !ok {
+		return
 	}
+	user := cmp.Or(viewerOf(r).name, users.Operator)
+	s.change(w, r, "trace started over http", c.name, func(r *http.Request) (created bool, err error) {
+		return true, c.service.Start(r.Context(), c.vhost, c.name, user, c.body)
+	}, "vhost", c.vhost)
+}
+
+func (s *traceHandlers) stopTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	c, ok := s.readTraceChange(w, r, args)
+	if !ok {
+		return
+	}
+	s.change(w, r, "trace stopped over http", c.name, func(r *http.Request) (created bool, err error) {
+		return false, c.service.Stop(r.Context(), c.vhost, c.name)
+	}, "vhost", c.vhost)
+}
+
+func (s *traceHandlers) deleteTrace(w http.ResponseWriter, r *http.Request, args []string) {
+	c, ok := s.readTraceChange(w, r, args)
+	if !ok {
+		return
+	}
+	s.change(w, r, "trace deleted over http", c.name, func(r *http.Request) (created bool, err error) {
+		return false, c.service.Delete(r.Context(), c.vhost, c.name)
+	}, "vhost", c.vhost)
 }
 
 // extendTrace logs nothing, because the follower of a live trace calls it again and again.
 func (s *traceHandlers) extendTrace(w http.ResponseWriter, r *http.Request, args []string) {
-	var body apitypes.TraceRequest
-	service := s.tracesOf(w, r, args)
-	if service == nil || !decode(w, r, &body) {
+	c, ok := s.readTraceChange(w, r, args)
+	if !ok {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)
 	defer cancel()
-	if err := service.Extend(ctx, args[0], args[1], body.ForSeconds); err != nil {
+	if err := c.service.Extend(ctx, c.vhost, c.name, c.body.ForSeconds); err != nil {
 		writeFailure(w, err)
 		return
 	}
@@ -149,12 +170,21 @@ func parseTraceQuery(v url.Values) (q tracing.Query, problem string) {
 		return n
 	}
 	q = tracing.Query{
-		TraceFilter: apitypes.TraceFilter{MessageID: v.Get("message_id"), Header: v.Get("header"), Value: v.Get("value"), RoutingKey: v.Get("routing_key")},
-		Kind:        traces.Kind(v.Get("step")), Queue: v.Get("queue"), Since: time.UnixMilli(int64(number("since", 63))),
-		From: number("from", 64), Before: number("before", 64), Recent: v.Get("recent") == "true",
-		Count: cmp.Or(int(number("count", 31)), defaultStories),
+		TraceFilter: apitypes.TraceFilter{
+			MessageID:  v.Get("message_id"),
+			Header:     v.Get("header"),
+			Value:      v.Get("value"),
+			RoutingKey: v.Get("routing_key"),
+			AnyID:      v.Get("any_id") == "true",
+		},
+		Kind:   traces.Kind(v.Get("step")),
+		Queue:  v.Get("queue"),
+		Since:  time.UnixMilli(int64(number("since", 63))),
+		From:   number("from", 64),
+		Before: number("before", 64),
+		Recent: v.Get("recent") == "true",
+		Count:  cmp.Or(int(number("count", 31)), defaultStories),
 	}
-	q.AnyID = v.Get("any_id") == "true"
 	if until := number("until", 63); until > 0 {
 		q.Until = time.UnixMilli(int64(until))
 	}
