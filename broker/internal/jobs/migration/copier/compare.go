@@ -12,10 +12,10 @@ type changes struct{ add, doubted, unbind inventory }
 
 // difference is the result of comparing both sides.
 type difference struct {
-	old, here changes
-	known     memory               // replaces the memory
-	missing   map[fingerprint]bool // replaces Copier.missing
-	deserted  []*topology.Queue    // this cluster's auto-delete queues that have just ended at the old broker
+	oldBroker, cluster changes
+	known              memory               // replaces the memory
+	missing            map[fingerprint]bool // replaces Copier.missing
+	autoDeleted        []*topology.Queue    // this cluster's auto-delete queues that have just ended at the old broker
 }
 
 // compare decides what to copy. live is Export.Live, and missing comes from the previous round.
@@ -29,16 +29,16 @@ type difference struct {
 //
 // An auto-delete queue ends on each side by itself, but a copy that never gets a consumer would stay and fill up. So
 // such a queue is copied only to this cluster, for as long as the old broker has it.
-func compare(old, here inventory, live bool, known memory, missing map[fingerprint]bool) *difference {
+func compare(atOldBroker, inCluster inventory, live bool, known memory, missing map[fingerprint]bool) *difference {
 	d := &difference{
-		old: changes{inventory{}, inventory{}, inventory{}}, here: changes{inventory{}, inventory{}, inventory{}},
+		oldBroker: changes{inventory{}, inventory{}, inventory{}}, cluster: changes{inventory{}, inventory{}, inventory{}},
 		known: make(memory, len(known)), missing: make(map[fingerprint]bool),
 	}
 	for _, side := range []struct {
 		has, other   inventory
 		mine, theirs *changes
-		isHere       bool
-	}{{old, here, &d.old, &d.here, false}, {here, old, &d.here, &d.old, true}} {
+		isCluster    bool
+	}{{atOldBroker, inCluster, &d.oldBroker, &d.cluster, false}, {inCluster, atOldBroker, &d.cluster, &d.oldBroker, true}} {
 		for o, definition := range side.has {
 			f := o.fingerprint()
 			was, remembered := known[f]
@@ -46,14 +46,14 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 			switch {
 			case side.other[o] != nil:
 				d.known[f] = shared
-			case isAutoDeleteQueue(definition) && side.isHere:
+			case isAutoDeleteQueue(definition) && side.isCluster:
 				if live && remembered && was == shared {
-					d.deserted = append(d.deserted, definition.(*topology.Queue))
+					d.autoDeleted = append(d.autoDeleted, definition.(*topology.Queue))
 				}
 			case isAutoDeleteQueue(definition) && live:
 				side.theirs.add[o] = definition
-			case !remembered || (was == local && !side.isHere):
-				if !side.isHere || (isRouting(o) && old[object{kind: vhostKind, name: o.vhost}] != nil) {
+			case !remembered || (was == local && !side.isCluster):
+				if !side.isCluster || (isRouting(o) && atOldBroker[object{kind: vhostKind, name: o.vhost}] != nil) {
 					side.theirs.add[o] = definition
 				}
 			case was == local || !isBinding || !live:
@@ -72,8 +72,8 @@ func compare(old, here inventory, live bool, known memory, missing map[fingerpri
 			}
 		}
 	}
-	d.old.dropUnbindable(old, live)
-	d.here.dropUnbindable(here, true)
+	d.oldBroker.dropUnbindable(atOldBroker, live)
+	d.cluster.dropUnbindable(inCluster, true)
 	return d
 }
 

@@ -33,13 +33,13 @@ func side(objects string) inventory {
 
 func (d *difference) String() string {
 	var words []string
-	for what, work := range map[string]inventory{"old+": d.old.add, "old-": d.old.unbind, "here+": d.here.add, "here-": d.here.unbind} {
+	for what, work := range map[string]inventory{"old+": d.oldBroker.add, "old-": d.oldBroker.unbind, "here+": d.cluster.add, "here-": d.cluster.unbind} {
 		for o := range work {
 			words = append(words, what+o.kind)
 		}
 	}
-	for range d.deserted {
-		words = append(words, "deserted")
+	for range d.autoDeleted {
+		words = append(words, "auto-delete")
 	}
 	slices.Sort(words)
 	return strings.Join(words, " ")
@@ -60,8 +60,8 @@ func TestCompareCopiesAdditionsAndUnbindings(t *testing.T) {
 		{name: "a queue deleted at the old broker", rounds: "xqb/xqb x/xqb x/xqb x/xqb"},
 		{name: "an auto-delete queue declared here", rounds: "x/x x/xdb"},
 		{name: "an auto-delete queue ends here", rounds: "xdb/xdb xdb/x xdb/x", want: "here+binding here+queue"},
-		{name: "an auto-delete queue ends at the old broker", rounds: "xdb/xdb x/xdb", want: "deserted"},
-		{name: "its copy is deserted only once", rounds: "xdb/xdb x/xdb x/xdb"},
+		{name: "an auto-delete queue ends at the old broker", rounds: "xdb/xdb x/xdb", want: "auto-delete"},
+		{name: "its copy begins to wait only once", rounds: "xdb/xdb x/xdb x/xdb"},
 		{name: "a user deleted here", rounds: "u/u u/ u/"},
 		{name: "a deleted queue is declared again", rounds: "xqb/xqb xqb/x xqb/xq", want: "here+binding"},
 		{name: "a queue deleted on both sides is new again", rounds: "q/q / q/", want: "here+queue"},

@@ -6,8 +6,8 @@
 //   - [Copier.StartOverlap] starts the links that both sides must run for a moment (handover.go).
 //   - [Copier.MakeLinks] imports the shovels and federation settings that Make has held back (links.go).
 //
-// Every call can be repeated. No call deletes an exchange, or a queue other than the twin of an MQTT
-// session that has ended in this cluster (twins.go).
+// Every call can be repeated. No call deletes an exchange, or a queue other than the old broker's queue of an MQTT
+// session that has ended in this cluster (ended_sessions.go).
 package copier
 
 import (
@@ -144,7 +144,7 @@ func (c *Copier) Make(ctx context.Context) (Result, error) {
 	if err != nil {
 		return result, err
 	}
-	c.known = baseline(inventoryOf(old.file), c.here())
+	c.known = baseline(inventoryOf(old.file), c.clusterInventory())
 	return result, c.store(ctx)
 }
 

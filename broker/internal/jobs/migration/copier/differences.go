@@ -14,34 +14,34 @@ import (
 
 // differences lists the changes and deletions that Sync does not copy, and that affect logins or messages.
 // Users and their rights come first.
-func (c *Copier) differences(old *adapted, there, here inventory) (list []apitypes.LeftOut) {
-	if !old.live {
+func (c *Copier) differences(export *adapted, atOldBroker, inCluster inventory) (list []apitypes.LeftOut) {
+	if !export.live {
 		return nil
 	}
 	add := func(o object, reason string) {
 		list = append(list, apitypes.LeftOut{Kind: o.kind, Vhost: o.vhost, Name: o.name, Reason: reason})
 	}
-	federating := inventoryOf(old.links)
-	for o, mine := range here {
+	federating := inventoryOf(export.links)
+	for o, mine := range inCluster {
 		was, remembered := c.known[o.fingerprint()]
 		b, isBinding := mine.(*topology.Binding)
 		x, _ := mine.(*topology.Exchange)
 		switch {
 		case federating[o] != nil && differenceOf(federating[o], mine) == "": // The finish has added the federation settings.
-		case there[o] != nil:
-			if reason := differenceOf(there[o], mine); reason != "" {
+		case atOldBroker[o] != nil:
+			if reason := differenceOf(atOldBroker[o], mine); reason != "" {
 				add(o, reason)
 			}
 		case !remembered, x != nil && x.AutoDelete, isAutoDeleteQueue(mine), isAccess(o) && o.name == c.config.Owner:
 		case !isBinding && was == shared:
 			add(o, "the old broker no longer lists it, but it stays in this cluster")
-		case isBinding && was == local && there.canBind(b):
+		case isBinding && was == local && atOldBroker.canBind(b):
 			add(o, "only this cluster binds it to '"+b.Source+"', so it misses the messages that are published at the old broker")
 		}
 	}
-	for o, theirs := range there {
+	for o, theirs := range atOldBroker {
 		was, remembered := c.known[o.fingerprint()]
-		if o.kind == queueKind && !isAutoDeleteQueue(theirs) && here[o] == nil && remembered && was == shared {
+		if o.kind == queueKind && !isAutoDeleteQueue(theirs) && inCluster[o] == nil && remembered && was == shared {
 			add(o, "it was deleted in this cluster, so it misses the messages that are published here")
 		}
 	}
@@ -62,19 +62,19 @@ func isAccess(o object) bool {
 }
 
 // differenceOf says how two versions of a user, a permission or a policy differ, or returns "".
-func differenceOf(there, here any) string {
-	switch here := here.(type) {
+func differenceOf(atOldBroker, inCluster any) string {
+	switch inCluster := inCluster.(type) {
 	case *definitions.User:
 		// The same password has different hashes if it was set on each side. Nobody can tell that from a change.
-		if u := there.(*definitions.User); u.Password == nil && !sameLogin(&u.User, &here.User) {
+		if u := atOldBroker.(*definitions.User); u.Password == nil && !sameLogin(&u.User, &inCluster.User) {
 			return "its password hash or its tags differ between the two sides"
 		}
 	case *policies.Policy:
-		if !here.SameAs(*there.(*policies.Policy)) {
+		if !inCluster.SameAs(*atOldBroker.(*policies.Policy)) {
 			return "it differs between the two sides"
 		}
 	case *users.Permission, *users.TopicPermission:
-		if !reflect.DeepEqual(there, here) {
+		if !reflect.DeepEqual(atOldBroker, inCluster) {
 			return "it differs between the two sides"
 		}
 	}

@@ -137,8 +137,8 @@ func define[T any](section *[]definitions.Defined[T], objects ...T) {
 	}
 }
 
-// here lists the objects of this cluster. It takes O(n) under the topology's read lock.
-func (c *Copier) here() inventory {
+// clusterInventory lists the objects of this cluster. It takes O(n) under the topology's read lock.
+func (c *Copier) clusterInventory() inventory {
 	d := &definitions.File{}
 	c.config.Metadata.View(func(s *topology.State) {
 		for _, u := range s.Users().All() {

@@ -182,7 +182,7 @@ func (c *Copier) MakeLinks(ctx context.Context) (leftOut []apitypes.LeftOut, war
 		return nil, nil, err
 	}
 	c.load()
-	old.links.LeftOut = c.differences(old, inventoryOf(old.file), c.here())
+	old.links.LeftOut = c.differences(old, inventoryOf(old.file), c.clusterInventory())
 	here := c.parameters()
 	var unowned []parameters.Parameter
 	for _, l := range held {

@@ -33,11 +33,11 @@ const (
 type memory map[fingerprint]history
 
 // baseline returns the memory at the start of a migration.
-func baseline(old, here inventory) memory {
-	m := make(memory, len(here))
-	for o := range here {
+func baseline(atOldBroker, inCluster inventory) memory {
+	m := make(memory, len(inCluster))
+	for o := range inCluster {
 		m[o.fingerprint()] = local
-		if old[o] != nil {
+		if atOldBroker[o] != nil {
 			m[o.fingerprint()] = shared
 		}
 	}

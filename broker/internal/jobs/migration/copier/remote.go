@@ -64,11 +64,11 @@ func inOrder(in inventory) []object {
 	})
 }
 
-// changeOld copies additions and unbindings to the old broker. It also removes from d.here each unbinding
+// changeOldBroker copies additions and unbindings to the old broker. It also removes from d.cluster each unbinding
 // that the old broker does not confirm.
-func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
+func (c *Copier) changeOldBroker(ctx context.Context, d *difference) (failure error) {
 	if c.config.Dial == nil {
-		clear(d.here.unbind)
+		clear(d.cluster.unbind)
 		return nil
 	}
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
@@ -82,13 +82,13 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 		}
 		return refusal == nil && err == nil
 	}
-	for _, o := range inOrder(d.old.add) {
-		if try(o, "declare", func(ch *amqp091.Channel) error { return declare(ch, d.old.add[o]) }) {
+	for _, o := range inOrder(d.oldBroker.add) {
+		if try(o, "declare", func(ch *amqp091.Channel) error { return declare(ch, d.oldBroker.add[o]) }) {
 			c.known[o.fingerprint()] = shared
 		}
 	}
-	for _, o := range inOrder(d.old.unbind) {
-		b := d.old.unbind[o].(*topology.Binding)
+	for _, o := range inOrder(d.oldBroker.unbind) {
+		b := d.oldBroker.unbind[o].(*topology.Binding)
 		if try(o, "remove", func(ch *amqp091.Channel) error { return unbind(ch, b) }) {
 			if err := c.checkUnbound(ctx, b); err != nil {
 				c.refuse(o, "the old broker does not remove it: "+err.Error())
@@ -99,10 +99,10 @@ func (c *Copier) changeOld(ctx context.Context, d *difference) (failure error) {
 	}
 	// While a queue's node is down, RabbitMQ may list the queue without its bindings. That is no unbinding.
 	// The first round probes too, so the second round's list is newer than a probe that has succeeded.
-	for _, o := range inOrder(d.here.doubted) {
-		refusal, err := r.do(ctx, o.vhost, func(ch *amqp091.Channel) error { return probe(ch, d.here.doubted[o].(*topology.Binding)) })
+	for _, o := range inOrder(d.cluster.doubted) {
+		refusal, err := r.do(ctx, o.vhost, func(ch *amqp091.Channel) error { return probe(ch, d.cluster.doubted[o].(*topology.Binding)) })
 		if refusal != nil || err != nil {
-			delete(d.here.unbind, o)
+			delete(d.cluster.unbind, o)
 			delete(c.missing, o.fingerprint())
 		}
 	}

@@ -28,36 +28,55 @@ func (c *Copier) refuse(o object, reason string) {
 
 // Sync does one round of copying. Queues, exchanges and bindings go in both directions. Vhosts, users,
 // permissions and policies come only from the old broker. A change of an existing object is not copied,
-// and neither is a deletion, except as twins.go says. An unbinding is copied in the second round that sees it.
+// and neither is a deletion, except that of an ended MQTT session's queue. An unbinding is copied in the second
+// round that sees it.
 //
 // Sync returns the differences that it leaves, and the objects that it can't copy at present. After an
 // error, the next round goes on.
 // REQUIRES: Make has succeeded, on any broker.
 func (c *Copier) Sync(ctx context.Context) ([]apitypes.LeftOut, error) {
-	old, err := c.read(ctx)
+	export, err := c.read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.load()
-	all, here := inventoryOf(old.file), c.here()
-	there, ended := all, c.endedQueues()
-	if old.live { // A file would bring the twins back.
-		there, here = there.without(ended), here.without(ended)
+	exported, inCluster := inventoryOf(export.file), c.clusterInventory()
+	atOldBroker := exported
+	ended := c.endedQueues()
+	if export.live { // A file goes on listing the ended queues, so forgetting them would bring them back.
+		atOldBroker, inCluster = atOldBroker.without(ended), inCluster.without(ended)
 	}
-	differences := c.differences(old, there, here)
-	d := compare(there, here, old.live, c.known, c.missing)
+	differences := c.differences(export, atOldBroker, inCluster)
+	copyErr := c.carryOut(ctx, export, c.plan(atOldBroker, inCluster, export.live))
+
+	// The stored memory must have forgotten the ended queues before they are deleted at the old broker.
+	cleanUpErr := c.store(ctx)
+	if cleanUpErr == nil {
+		cleanUpErr = c.deleteEndedQueues(ctx, ended, exported)
+	}
+	return append(differences, c.notCopied(export.file.LeftOut)...), errors.Join(copyErr, cleanUpErr)
+}
+
+// plan begins a round, and returns its work. That leaves out the objects which a side has refused lately.
+func (c *Copier) plan(atOldBroker, inCluster inventory, live bool) *difference {
+	d := compare(atOldBroker, inCluster, live, c.known, c.missing)
 	c.known, c.missing = d.known, d.missing
 	c.round++
 	maps.DeleteFunc(c.refused, func(_ fingerprint, r refusal) bool { return c.round-r.round >= retryRounds })
-	for _, work := range []inventory{d.here.add, d.old.add, d.old.unbind} {
+	for _, work := range []inventory{d.cluster.add, d.oldBroker.add, d.oldBroker.unbind} {
 		maps.DeleteFunc(work, func(o object, _ any) bool { return c.refused[o.fingerprint()].round != 0 })
 	}
-	err = errors.Join(c.addHere(ctx, old, d.here.add), c.changeOld(ctx, d), c.unbindHere(ctx, d.here.unbind), c.desert(ctx, d.deserted))
-	last := c.store(ctx)
-	if last == nil {
-		last = c.deleteTwins(ctx, ended, all)
-	}
-	return append(differences, c.notCopied(old.file.LeftOut)...), errors.Join(err, last)
+	return d
+}
+
+// carryOut does the work of a round. A step that fails does not keep the later ones from running.
+func (c *Copier) carryOut(ctx context.Context, export *adapted, d *difference) error {
+	return errors.Join(
+		c.addToCluster(ctx, export, d.cluster.add),
+		c.changeOldBroker(ctx, d), // This step may take unbindings out of the next one.
+		c.unbindInCluster(ctx, d.cluster.unbind),
+		c.startAutoDelete(ctx, d.autoDeleted),
+	)
 }
 
 // notCopied returns the refused objects, and those omissions that are new since the first round.
@@ -80,21 +99,21 @@ func (c *Copier) notCopied(omitted []apitypes.LeftOut) (list []apitypes.LeftOut)
 	return list
 }
 
-// addHere imports the old broker's new objects.
-func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) error {
+// addToCluster imports the old broker's new objects.
+func (c *Copier) addToCluster(ctx context.Context, export *adapted, add inventory) error {
 	if len(add) == 0 {
 		return nil
 	}
-	done, err := c.importPart(ctx, partOf(old.file, add), old, false)
+	done, err := c.importPart(ctx, partOf(export.file, add), export, false)
 	if err != nil {
 		return fmt.Errorf("copy new definitions to this cluster: %w", err)
 	}
-	here, reasons := c.here(), make(map[object]string)
+	inCluster, reasons := c.clusterInventory(), make(map[object]string)
 	for _, one := range done.LeftOut {
 		reasons[object{kind: one.Kind, vhost: one.Vhost, name: one.Name}] = one.Reason
 	}
 	for o := range add {
-		if here[o] != nil {
+		if inCluster[o] != nil {
 			c.known[o.fingerprint()] = shared
 		} else {
 			c.refuse(o, cmp.Or(reasons[object{kind: o.kind, vhost: o.vhost, name: o.name}], "this cluster refuses it"))
@@ -106,9 +125,9 @@ func (c *Copier) addHere(ctx context.Context, old *adapted, add inventory) error
 	return nil
 }
 
-// desert makes auto-delete queues wait for a consumer, as if their last one had gone with its broker. That consumer
-// has left the old broker, and may be on its way here.
-func (c *Copier) desert(ctx context.Context, queues []*topology.Queue) error {
+// startAutoDelete makes auto-delete queues wait for a consumer, as if their last one had gone with its broker. That
+// consumer has left the old broker, and may be on its way here.
+func (c *Copier) startAutoDelete(ctx context.Context, queues []*topology.Queue) error {
 	for _, q := range queues {
 		if err := c.config.Metadata.Expiries.NoteConsumer(ctx, q.Vhost, q.Name); err != nil {
 			return fmt.Errorf("queue '%s' in vhost '%s' has ended at the old broker, and may stay in this cluster: %w", q.Name, q.Vhost, err)
@@ -117,7 +136,7 @@ func (c *Copier) desert(ctx context.Context, queues []*topology.Queue) error {
 	return nil
 }
 
-func (c *Copier) unbindHere(ctx context.Context, unbind inventory) error {
+func (c *Copier) unbindInCluster(ctx context.Context, unbind inventory) error {
 	if len(unbind) == 0 {
 		return nil
 	}

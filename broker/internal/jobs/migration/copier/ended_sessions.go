@@ -13,7 +13,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// endedQueues returns the queues whose twins must go; see migrationstate.EndedQueue.
+// endedQueues returns the queues of the MQTT sessions that have ended in this cluster. The old broker has queues of
+// the same names, which must go too: see migrationstate.EndedQueue.
 func (c *Copier) endedQueues() (ended []migrationstate.EndedQueue) {
 	if c.config.Dial != nil {
 		c.config.Metadata.View(func(s *topology.State) { ended = s.Migration().EndedQueues() })
@@ -39,10 +40,10 @@ func (in inventory) without(ended []migrationstate.EndedQueue) inventory {
 	return rest
 }
 
-// deleteTwins deletes the twins of the ended queues, and clears their marks. A twin stays if a client consumes
-// from it, or if the old broker refuses. The next round then copies it to this cluster again.
+// deleteEndedQueues deletes the ended queues at the old broker, and clears their marks. A queue stays there if a client
+// consumes from it, or if the old broker refuses. The next round then copies it to this cluster again.
 // REQUIRES: the stored memory has forgotten the queues.
-func (c *Copier) deleteTwins(ctx context.Context, ended []migrationstate.EndedQueue, there inventory) (failure error) {
+func (c *Copier) deleteEndedQueues(ctx context.Context, ended []migrationstate.EndedQueue, atOldBroker inventory) (failure error) {
 	r := &remote{dial: c.config.Dial, unreachable: make(map[string]error)}
 	defer r.close()
 	var ops []byte
@@ -50,11 +51,11 @@ func (c *Copier) deleteTwins(ctx context.Context, ended []migrationstate.EndedQu
 		if c.config.HasWorker(e.Vhost, e.Name) { // The bridge is stopping. Its consumer would count as a client.
 			continue
 		}
-		twin, _ := there[queueNamed(e.Vhost, e.Name)].(*topology.Queue)
+		listed, _ := atOldBroker[queueNamed(e.Vhost, e.Name)].(*topology.Queue)
 		_, err := r.do(ctx, e.Vhost, func(ch *amqp091.Channel) error {
 			q, err := ch.QueueDeclarePassive(e.Name, true, false, false, false, nil)
 			if err == nil && q.Consumers == 0 { // RabbitMQ's quorum queues refuse the condition if-unused.
-				_, err = ch.QueueDelete(e.Name, twin == nil || twin.Arguments[queueTypeArgument] != "quorum", false, false)
+				_, err = ch.QueueDelete(e.Name, listed == nil || listed.Arguments[queueTypeArgument] != "quorum", false, false)
 			}
 			return err
 		})
