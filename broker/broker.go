@@ -35,7 +35,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
@@ -132,7 +131,6 @@ type Broker struct {
 	memoryLog     *raftgroup.MemoryLog // holds the messages of this broker's in-memory queues
 	room          *room.Gate
 	deadLetters   *deadletter.Worker
-	relocator     *relocation.Worker
 	moves         gateway.Moves
 	member        *membership.Member
 	recovery      *recovery.Service

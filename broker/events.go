@@ -95,7 +95,6 @@ func (b events) OnRelocated(ctx context.Context, relocations uint64) {
 		b.messaging.AwaitFlushed(ctx, relocations)
 	}
 	b.deadLetters.AwaitRouted()
-	b.relocator.Wake()
 }
 
 // OnDeleted closes the connections of deleted users and vhosts.

@@ -40,9 +40,6 @@ import (
 // broker: they import brokertest, which imports broker. A test that needs no internals belongs in
 // broker/tests.
 
-// shortKeep is a short value for Scale.KeepRelocated, so that relocations finish quickly.
-const shortKeep = 50 * time.Millisecond
-
 var NewMessages = (*Broker).newMessages
 
 func (b *Broker) Config() Config                                        { return b.config }
@@ -134,7 +131,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		out = os.Stderr
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger, Machine: Machine{Scale: Scale{KeepRelocated: shortKeep}}}
+	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger}
 	b := newBroker(t.Context(), config.withDefaults(), tuning{})
 	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil, nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})
@@ -210,9 +207,8 @@ type Tuning struct {
 	Scale
 }
 
-// Start is like the function Start, but uses these settings. Relocations finish quickly.
+// Start is like the function Start, but uses these settings.
 func (t Tuning) Start(ctx context.Context, c Config) (*Broker, error) {
 	c.Machine.Scale = t.Scale
-	c.Machine.Scale.KeepRelocated = shortKeep
 	return startTuned(ctx, c, tuning{connect: t.Connect, wrapLog: t.WrapLog})
 }

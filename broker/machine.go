@@ -40,8 +40,6 @@ type Scale struct {
 	RetainBytes, RetainReachableBytes uint64
 	// RecentBytes is the size of a group's cache of recent entries. All caches together have twice that size.
 	RecentBytes int64
-	// KeepRelocated is how long a queue's former group keeps the queue after a relocation, at least.
-	KeepRelocated time.Duration
 	// FoundingPatience is how long a majority of founders waits for the silent ones.
 	FoundingPatience time.Duration
 	// FoundingDelay is how long empty founders listen for the brokers of a former cluster.

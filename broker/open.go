@@ -19,7 +19,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/relocation"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/thinning"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -177,7 +176,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, obse
 	b.openEventExchange()
 	b.metadata.Audit(b.session)
 	b.servers.Put(entry.Topology, b.metadata.Server())
-	b.deadLetters, b.relocator = b.newDeadLetters(), b.newRelocator()
+	b.deadLetters = b.newDeadLetters()
 }
 
 // openMemoryGroup creates a group whose queues are in memory.
@@ -240,19 +239,6 @@ func (b *Broker) newDeadLetters() *deadletter.Worker {
 		View: b.metadata.View, Refresh: b.metadata.Refresh, MayLag: b.metadata.MayLag, Gateway: b.gateways.Get, Room: b.room,
 		Bodies: b.bodies.Reader(b.life.Context(), new(slots.Slot)), Now: b.clock.Date, Logger: b.logger, Tap: &b.tap,
 		CopyToMissed: b.newMessages().KeepCopying,
-	})
-}
-
-// newRelocator returns the worker that finishes the relocations of an older release.
-func (b *Broker) newRelocator() *relocation.Worker {
-	return relocation.New(relocation.Config{
-		Self: b.config.Name, Clock: b.clock, View: b.metadata.View, Await: b.metadata.Await, Gateway: b.gateways.Get, Room: b.room,
-		Bodies: func(ctx context.Context) relocation.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
-		Quorum: func(q *topology.Queue) replicate.Quorum {
-			quorums := b.metadata.AckQuorums()
-			return quorums.Stronger(quorums.OfQueue(q), replicate.QuorumMajority) // At least a majority, because no publisher would resend a lost message.
-		},
-		CheckFlushed: b.metadata.Flushes.CheckFlushed, Finish: b.metadata.Relocator.FinishRelocation, Keep: b.config.Machine.Scale.KeepRelocated, Logger: b.logger,
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
+	"github.com/mirrormq/mirrormq/broker/internal/node/upgrade"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
@@ -22,13 +23,20 @@ const leaderTimeout = 3 * time.Second
 
 // startMoves starts the jobs that take queues to other groups.
 func (b *Broker) startMoves() {
-	b.life.Run(b.relocator.Run)
 	mover := &grouping.Mover{
 		Relocator: b.metadata.Relocator, Groups: &b.groups,
 		Bodies: func(ctx context.Context) grouping.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
 	}
 	b.life.Run(mover.Run)
 	b.life.Run(b.metadata.Storer.Run)
+}
+
+// partsToUpgrade returns the parts that bring the data of earlier releases up to date.
+func partsToUpgrade(b *Broker) upgrade.Broker {
+	return upgrade.Broker{
+		Runtime: b.runtime(), Topology: b.metadata, Gateways: &b.gateways, Groups: &b.groups, Room: b.room, SetNotReady: b.life.SetNotReady,
+		Bodies: func(ctx context.Context) upgrade.Bodies { return b.bodies.Reader(ctx, new(slots.Slot)) },
+	}
 }
 
 // awaitReady waits until every group has a leader, and reconciles the registry of queues with the
@@ -55,6 +63,9 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		watching.Wait()
 	}()
 	if err := agreeWithMajority(ctx, b.life, b.metadata, b.clock); err != nil {
+		return err
+	}
+	if err := upgrade.Run(ctx, partsToUpgrade(b)); err != nil {
 		return err
 	}
 	b.recovery.Doubt.EndStart()
@@ -106,18 +117,14 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-// agreeWithMajority waits until this broker has the cluster's topology, time and format level.
+// agreeWithMajority waits until this broker has the cluster's topology and time.
 func agreeWithMajority(ctx context.Context, life *lifecycle.State, store *metadata.Store, clock *clustertime.Clock) error {
 	life.SetNotReady("a majority has yet to confirm that this broker's topology is current")
 	if err := retryOnTimeout(func() error { return store.CatchUp(ctx) }); err != nil {
 		return err
 	}
 	life.SetNotReady("the brokers have yet to agree on the time")
-	if err := clock.Decide(ctx); err != nil {
-		return err
-	}
-	life.SetNotReady("the brokers have yet to agree on the format level")
-	return retryOnTimeout(func() error { return store.ReachLowestLevel(ctx) })
+	return clock.Decide(ctx)
 }
 
 // retryOnTimeout runs an operation that needs a majority, and retries it on timeout. The majority

@@ -12,10 +12,6 @@ import (
 // stopGrace is how long a stopping broker waits for clients to answer connection.close.
 const stopGrace = 2 * time.Second
 
-// relocationGrace is how long a stopping broker waits for messages in flight to another group.
-// Messages that have not arrived by then are marked as redelivered.
-const relocationGrace = time.Second
-
 // slowStop is the time after which a stop says that it waits for the disk.
 const slowStop = 10 * time.Second
 
@@ -96,9 +92,6 @@ func (b *Broker) stopOrderly(ctx context.Context, served bool) {
 	defer abort(nil)
 	stop := b.life.OnFailure(abort) // A failed log commits nothing, so the waits below would last until their timeouts.
 	defer stop()
-	relocating, cancel := context.WithTimeout(ctx, relocationGrace)
-	b.relocator.Drain(relocating)
-	cancel()
 	b.cluster.Elections.HandOver(ctx)
 	if b.server != nil {
 		b.server.Stop(ctx, stopReason)

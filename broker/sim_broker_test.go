@@ -164,7 +164,7 @@ func (p *simProcess) open() error {
 		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
 		Founders: foundersMajority, // This simulation has no founding. The rule only gives a list of one its layout from the start.
 		Machine: Machine{Files: p.of.files, Scale: Scale{
-			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep, KeepRelocated: shortKeep,
+			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep,
 			RecentBytes: 32 << 10, // This is too small to cache all entries.
 		}},
 	}, tuning{afterFunc: p.later})

@@ -145,10 +145,6 @@ func applyToMissing(ordinal int, op *Op, fx *Effects) error {
 // applyTo applies an op to its queue, which exists.
 func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
-	case SettleRelocated:
-		// A message may still be on its way from the queue's former group, and must then be ignored when it comes.
-		q.countAsArrived(op.Ranges)
-		m.settle(q, op.Ranges, fx)
 	case SettleIfStored:
 		fx.DependentAcks = append(fx.DependentAcks, Change{q.id, fx.keep(op.Ranges)})
 		m.settle(q, op.Ranges, fx)
@@ -192,8 +188,14 @@ func (m *Machine) applyTo(q *queueState, ordinal int, op *Op, fx *Effects) error
 		m.current.touch(q, fx)
 	case NoteConsumer:
 		q.noteConsumer(fx)
-	case Depart, Arrived, Carried, DelayedArrived, Abandon, Seal, Unseal, Freeze:
-		m.applyRelocationStep(q, op, fx)
+	case Freeze:
+		raiseFence(&m.current, q, fence{epoch: op.Number, sealed: true, frozen: true}, fx)
+	case Unseal:
+		raiseFence(&m.current, q, fence{epoch: op.Number}, fx)
+	case Arrived:
+		applyArrived(&m.current, q, fx)
+	case Seal, Depart, Carried, DelayedArrived, Abandon, SettleRelocated:
+		applyOldStep(m, q, op, fx)
 	case ReportUnacked:
 		q.unacked, q.capacity = q.unacked.plus(op.Messages, op.Bytes), op.Capacity
 		fx.Unacked = append(fx.Unacked, UnackedChange{q.id, op.Messages, op.Bytes})

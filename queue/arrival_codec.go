@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"bytes"
 	"encoding/binary"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -10,33 +9,6 @@ import (
 
 // This file encodes and decodes an arrival: the extra state of a queue that was relocated to this group (see
 // arrival.go). Checkpoints and the ops Adopt and TakeOver contain an arrival. doc.go has its layout.
-
-// appendAdoption completes an arrival with the queue's state, and appends it as an op Adopt or TakeOver.
-func (q *queueState) appendAdoption(dst []byte, kind Kind, a *arrival) []byte {
-	a.awaitsDelayed = q.delayedTotals().messages > 0
-	q.eachLevel(func(l *Level, _ uint64) { a.limits = append(a.limits, l.Last) })
-	dst = appendOp(dst, kind, q.id)
-	dst = varint.AppendBytes(dst, q.settings.append(nil))
-	return varint.AppendBytes(dst, encodeAdopted(q, a))
-}
-
-// encodeAdopted returns the arrival, followed by the queue's redelivery marks and its records of received messages.
-func encodeAdopted(q *queueState, a *arrival) []byte {
-	var encoded bytes.Buffer
-	out := &blockWriter{w: &encoded, buf: make([]byte, 0, 4<<10)}
-	b := a.append(out, out.buf)
-	q.eachLevel(func(l *Level, base uint64) { b = binary.AppendUvarint(out.flush(b), uint64(l.RedeliverTo)-base) })
-	// Empty records at the end are omitted, because brokers at lower format levels don't know them.
-	letters, tracked := &q.received[deadLetters], &q.received[publishers]
-	if !tracked.empty() {
-		b = letters.append(out, b)
-		b = tracked.append(out, b)
-	} else if !letters.empty() {
-		b = letters.append(out, b)
-	}
-	out.write(b)
-	return encoded.Bytes()
-}
 
 // checkAdopted returns the error with which restoreAdopted would fail.
 func checkAdopted(op *Op, settings Settings) error {

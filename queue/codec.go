@@ -58,7 +58,7 @@ const (
 	Restored Kind = 20
 	// An Adopt op creates a queue that is relocated to this group from another group. A Relocated op
 	// precedes the enqueue of each of the queue's messages, as a Restored op does. An Arrived op records
-	// that all ready messages have reached this group. See arrival.go.
+	// that all ready messages have reached this group. See old_moves.go.
 	Adopt     Kind = 21
 	Relocated Kind = 22
 	Arrived   Kind = 23
@@ -86,7 +86,7 @@ const (
 	Deduplicated Kind = 33
 	Remember     Kind = 34
 	// Carried removes delayed messages that a relocated queue's new group has stored. DelayedArrived
-	// tells that group that it has all of them. See delay_transfer.go.
+	// tells that group that it has all of them. See old_moves.go.
 	Carried        Kind = 35
 	DelayedArrived Kind = 36
 	// Sweep drops expired deduplication keys, or makes keys expire sooner. See deduplication_sweep.go.
@@ -135,7 +135,7 @@ const (
 	// DeleteOffset forgets a stored offset, and CutStream removes a stream's oldest messages. See stream_offsets.go.
 	DeleteOffset Kind = 59
 	CutStream    Kind = 60
-	// SettleRelocated is a Settle for messages that a relocated queue's former group has delivered. See late.go.
+	// SettleRelocated is a Settle for messages that a relocated queue's former group has delivered. See old_moves.go.
 	SettleRelocated Kind = 61
 	// NoteConsumer records that an auto-delete queue has had a consumer. See auto_delete.go.
 	NoteConsumer Kind = 62

@@ -181,9 +181,9 @@ func TestMessagesOfAMovingQueueDieOnlyInItsNextGroup(t *testing.T) {
 		old.changeLeader()
 		old.expectRemoved(t, time.Minute, "")
 		must(old.d.Attach(Consumer{ID: 1, Channel: client, Queue: 1}))
-		must(old.d.Attach(Consumer{ID: 2, Channel: mover, Queue: 1, Priority: RelocationPriority}))
-		if given := old.dispatch(); len(given) != 1 || given[0].Channel != mover {
-			t.Errorf("the old group delivered %v, want one message for the consumer that relocates the queue", given)
+		moving, _ := MovingOf(old.d, 1)
+		if given, left := old.dispatch(), moving.Leftovers(1, 10); len(given) != 0 || len(left) != 1 {
+			t.Errorf("the old group delivered %v and has left %v, want one message, and that for the new group", given, left)
 		}
 
 		next.apply(1, AppendDepart(adopt, 1, 98)) // This Depart op is stale: it is from the queue's previous stay in this group.

@@ -175,18 +175,6 @@ func (dd *deduplicator) applyRemember(q *queueState, op *Op) {
 	}
 }
 
-// AppendWindows appends the ops that copy a queue's windows to the group that adopts the queue. The
-// ops follow the op of AppendAdopt, and take the same number. The argument "now" is the group's time.
-func (m *Machine) AppendWindows(dst []byte, id entry.QueueID, number uint64, now int64) []byte {
-	if q := m.queues.find(id); q != nil && q.hasKeys() {
-		windows := windowReader(q.snapshotKeys().windows)
-		for s := new(SeenKeys); windows.next(s, now); {
-			dst = AppendRemember(dst, s, number)
-		}
-	}
-	return dst
-}
-
 // NextKeys reads the next part of the queues' windows, and returns false at the end.
 func (b *Backlog) NextKeys(s *SeenKeys) bool { return b.windows.next(s, b.now) }
 

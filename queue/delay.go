@@ -310,3 +310,33 @@ const (
 	// lastMillisecond is the latest due time. It lies in the year 2262, where nanoseconds overflow.
 	lastMillisecond = math.MaxInt64 / millisecond
 )
+
+// AppendDueTime is like AppendDelay, but takes the due time in Unix milliseconds on the group's clock.
+// That time may have passed. Backups and relocations use it, because a delay would grow by the
+// time that the op takes to reach the log, and messages with close due times would swap places.
+func AppendDueTime(dst []byte, due int64) []byte {
+	return binary.AppendUvarint(append(dst, byte(Delayed), 0), uint64(min(max(due, 1), lastMillisecond)))
+}
+
+// AppendStampedDueTime is like AppendDueTime, for a message with a stamp: the due time that its sender asked for.
+// Messages with equal stamps keep their order. A stamp other than 0 needs format level 4.
+func AppendStampedDueTime(dst []byte, due int64, stamp uint64) []byte {
+	if stamp == 0 {
+		return AppendDueTime(dst, due)
+	}
+	// The due time (At) overrides the delay (For). The delay still needs a token value, because AppendDelay appends
+	// nothing unless it is positive.
+	return AppendDelay(dst, Delay{For: time.Millisecond, Stamp: stamp, At: min(max(due, 1), lastMillisecond), Dated: true})
+}
+
+// decodeDueTime recognizes the op of AppendDueTime: an op Delayed with a delay of 0, which has the due time in
+// place of the stamp. It moves that time to At. It sets For to a token value, because only a positive For marks a
+// message as delayed.
+func (d *Delay) decodeDueTime() {
+	if d.For == 0 && d.Stamp > 0 {
+		*d = Delay{For: time.Millisecond, At: int64(min(d.Stamp, uint64(lastMillisecond)))}
+	}
+}
+
+// mayBecomeDue reports whether the queue's delayed messages may become ready in this group now.
+func (q *queueState) mayBecomeDue() bool { return !q.departed && !q.fence.frozen && !q.awaitsDelayed() }

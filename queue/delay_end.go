@@ -30,14 +30,6 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 	}
 }
 
-// DelayedInTransit reports whether a relocation is under way, so that some of a queue's delayed or paused messages
-// may be in another group. That is so if the queue is leaving this group, or has come here and still expects
-// messages.
-func (m *Machine) DelayedInTransit(id entry.QueueID) bool {
-	q := m.queues.find(id)
-	return q != nil && (q.departed || q.awaitsDelayed() || q.arriving()) // Paused messages travel with the ready ones.
-}
-
 // LastDelayed returns the highest id that the queue has given to a delayed message, or FirstDelayed-1.
 // BrowseDelayed reports no higher id now, and later delayed messages get higher ids.
 func (m *Machine) LastDelayed(id entry.QueueID) entry.MessageID {

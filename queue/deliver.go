@@ -46,12 +46,7 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	// mayDeliver sets this flag again if the next message still lies above the high-water mark.
 	dq.awaitsReserve = false
-	for c := dq.nextConsumer(); c != nil && !dq.awaitsDepart(); c = dq.nextConsumer() {
-		// A departed queue serves only the consumer that copies its messages to the next group.
-		if dq.state.departed && c.Priority != RelocationPriority {
-			c.leaveList()
-			continue
-		}
+	for c := dq.nextConsumer(); c != nil && !dq.state.isLeaving(); c = dq.nextConsumer() {
 		id, r, found := d.remover.nextUnexpired(dq)
 		if found && dq.ordersByKey() {
 			// This may choose another consumer, because a key's messages go only to its holder.
@@ -81,8 +76,8 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	}
 }
 
-// awaitsDepart reports whether a relocated queue is between the ops Seal and Depart. It then serves no consumer.
-func (dq *dispatchQueue) awaitsDepart() bool { return dq.state.fence.sealed && !dq.state.departed }
+// isLeaving reports whether a move keeps the queue from delivering in this group.
+func (q *queueState) isLeaving() bool { return q.fence.sealed || q.departed }
 
 // waitForChannel moves a consumer to the list of those that wait for room in their channel's prefetch.
 func (c *consumer) waitForChannel() {
@@ -167,10 +162,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
-	// From its seal on, a relocated queue gives its messages only to its next group. A message that has come after the
-	// seal gets another id there. If a client got it here, the client's ack could follow the queue to that group with
-	// the old id, and remove a different message.
-	if dq.state.fence.sealed || dq.state.departed {
+	if dq.state.isLeaving() {
 		return Delivery{}, 0, false
 	}
 	// The consumers may be waiting because the queue's next message lies above its high-water mark. This call can

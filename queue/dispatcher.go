@@ -80,7 +80,7 @@ func NewDispatcher(m *Machine) *Dispatcher {
 
 // BridgePriority is the second lowest consumer priority. It marks a bridge: the consumer with which a migration
 // takes the messages that no client takes. Such a consumer does not keep a client from consuming exclusively.
-const BridgePriority = RelocationPriority + 1
+const BridgePriority = math.MinInt32 + 1
 
 // Attach adds a consumer. The errors are ErrConsumer, ErrNoQueue and ErrExclusiveUse. ErrExclusiveUse
 // is also returned if the consumer is exclusive and the queue is in single-active-consumer mode.

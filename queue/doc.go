@@ -114,7 +114,7 @@
 //	a repeated dead letter is recognized            dead_letter.go, received.go
 //	a repeated publish follows a relocation         tracked.go: queueState.hasTracked
 //	a link's source reuses its ids                  checked.go: dedupWindow.hasPublish
-//	a queue moves to another group                  move.go; below level 7: arrival.go, delay_transfer.go
+//	a queue moves to another group                  move.go; below level 7: old_moves.go
 //	a late step of a relocation is refused          handover.go
 //	a producer's retry follows a relocation         producer_epochs.go, former_producers.go
 //	a deleted queue is recreated after a crash      recreate.go

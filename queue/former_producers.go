@@ -3,7 +3,6 @@ package queue
 import (
 	"slices"
 	"strings"
-	"time"
 )
 
 // A producer may retry a publish after its queue was relocated. So the queue brings the producers' deduplication
@@ -18,34 +17,8 @@ type formerProducer struct {
 	idle   int64 // nanoseconds from its last publish there to the op TakeOver; 0 after an op Adopt
 }
 
-// formerProducerMemory limits which producers the op Adopt takes along: they must have published
-// within this time. The time is long enough, because a producer retries unconfirmed publishes as
-// soon as it reconnects. The new group then keeps those producers for a day: see forgetFormerProducers.
-const formerProducerMemory = 10 * time.Minute
-
-// maxFormerProducers limits how many producers the op Adopt takes along; the newest are chosen.
-// Each producer takes up to 1 KiB.
-const maxFormerProducers = 100
-
 // compareKey orders an arrival's producers.
 func (p formerProducer) compareKey(key string) int { return strings.Compare(p.key, key) }
-
-// forAdopt returns the producers that may still retry a publish to q.
-func (ps *producers) forAdopt(q *queueState) (list []formerProducer) {
-	isRecent := func(at int64) bool { return ps.current.now-at < int64(formerProducerMemory) }
-	for p := ps.newest; p != nil && isRecent(p.seen) && len(list) < maxFormerProducers; p = p.prev {
-		if vhost, _, _ := splitProducer([]byte(p.key)); string(vhost) == q.settings.Vhost {
-			list = append(list, formerProducer{key: p.key, window: p.window})
-		}
-	}
-	// A queue that has only just come to this group also passes on the producers that it has brought along.
-	if q.arrival != nil && isRecent(q.arrival.since) {
-		list = append(list, q.arrival.producers...)
-	}
-	list = list[:min(len(list), maxFormerProducers)]
-	slices.SortStableFunc(list, func(a, b formerProducer) int { return a.compareKey(b.key) })
-	return list
-}
 
 // formerVerdict is what a queue's former groups know of a numbered publish.
 type formerVerdict uint8

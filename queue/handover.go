@@ -2,7 +2,6 @@ package queue
 
 import (
 	"encoding/binary"
-	"math"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -12,29 +11,18 @@ import (
 // This file keeps a late step of a queue's relocation from doing harm. The broker that takes the step may be paused
 // for any time, so its op may arrive after the relocation was cancelled or another one has begun.
 //
-// Every relocation begins with a hold: an entry in the topology that pauses publishing to the queue. The index of
-// that entry is the hold's epoch, so a later hold has a higher epoch. The ops Seal, Unseal, TakeOver, InEpoch and
-// Vacate name their epoch. Each group stores with the queue the highest epoch that it has seen, and refuses the steps
-// of earlier holds. The result code Replaced means that the queue doesn't have the op's epoch. The order of the ops is:
+// A move has a hold: an entry in the topology that makes the queue's clients wait. The index of that entry is the hold's
+// epoch, so a later hold has a higher epoch. The ops Freeze, Unseal, HandOver, InEpoch and Vacate name their epoch: see
+// move.go. Each group stores with the queue the highest epoch that it has seen, and refuses the steps of earlier holds.
+// The result code Replaced means that the queue doesn't have the op's epoch.
 //
-//	the former group                 the new group
-//	Seal
-//	                                 TakeOver
-//	  ... the topology switches the groups ...
-//	InEpoch, Depart
-//	                                 InEpoch, Relocated and Arrived: see arrival.go
-//	Vacate
-//
-// To cancel a relocation, the topology replaces its hold by another. The former group then gets an Unseal
-// with the new epoch, and the new group a Vacate.
-//
-// Brokers understand the ops with an epoch from format level 5 on. From level 7 on, a relocation takes the steps in
-// move.go instead, which use Unseal, InEpoch and Vacate too.
+// To cancel a move, the topology replaces its hold by another. The former group then gets an Unseal with the new epoch,
+// and the new group a Vacate.
 
 // fence is a queue's state in the latest hold that its group knows of. It is a section of a checkpoint.
 type fence struct {
 	epoch  uint64
-	sealed bool // see AppendSeal
+	sealed bool // the queue delivers nothing
 	frozen bool // see move.go; a frozen queue is also sealed
 }
 
@@ -52,23 +40,8 @@ func (f *fence) restore(in *blockReader) {
 	}
 }
 
-// AppendSeal appends the op Seal, which does nothing unless the epoch is higher than the queue's.
-//
-// A sealed queue refuses each publish that it would have to remember: one with a sequence number or a
-// deduplication key. The new group may already have copied the queue's numbers and keys. It would not know of this
-// publish, and would store its retry a second time. Other late publishes are accepted, and are copied to the new
-// group.
-//
-// Client consumers get nothing from a sealed queue. The reason is that a late publish gets another id in the new
-// group. If it were delivered here and later again there, it would have two ids, and a link (such as a shovel)
-// recognizes a repeated delivery only by the message's id. Also, an ack that follows the queue to the new group with
-// the first id would remove a different message.
-func AppendSeal(dst []byte, q entry.QueueID, epoch uint64) []byte {
-	return appendStep(dst, Seal, q, epoch)
-}
-
 // AppendUnseal appends the op Unseal, which ends the seal of an earlier hold. It also raises the queue's epoch, so
-// an earlier hold's Seal that arrives afterwards does nothing.
+// an earlier hold's Freeze that arrives afterwards does nothing.
 func AppendUnseal(dst []byte, q entry.QueueID, epoch uint64) []byte {
 	return appendStep(dst, Unseal, q, epoch)
 }
@@ -107,48 +80,6 @@ func (m *Machine) vacate(q *queueState, fx *Effects) {
 		m.queues.movedAway[q.id] = true
 	}
 	m.removeQueue(q, fx)
-}
-
-// AppendTakeOver appends the op that creates a queue in its new group, with all its state except the messages. The
-// new group may still have a queue with that id from another relocation. The op overwrites that queue if it has a
-// lower epoch and no messages. Otherwise the op changes nothing: it succeeds if the epochs are equal, and fails with
-// the code Replaced if they differ.
-//
-// AppendTakeOver returns false if the queue is not sealed with the given epoch. It also returns false while the queue
-// has deduplication keys that last as long as their messages are queued. An ack in the former group frees such a key,
-// and the new group would not learn of that.
-func (m *Machine) AppendTakeOver(dst []byte, id entry.QueueID, epoch uint64) ([]byte, bool) {
-	q := m.queues.find(id)
-	if q == nil || q.fence != (fence{epoch: epoch, sealed: true}) || (q.keys != nil && q.keys.held.live > 0) {
-		return dst, false
-	}
-	return q.appendAdoption(dst, TakeOver, &arrival{number: epoch, hasEpoch: true, producers: m.producers.forTakeOver(q)}), true
-}
-
-// takeOver applies the op TakeOver.
-func (m *Machine) takeOver(ordinal int, op *Op, fx *Effects) error {
-	settings, err := op.Settings()
-	if err != nil {
-		return err
-	}
-	old := m.queues.find(op.Queue)
-	// op.Number is the op's epoch.
-	if old != nil && (old.fence.epoch >= op.Number || old.length() > 0) {
-		m.checkEpoch(ordinal, op, fx)
-		// A malformed op is an error even if it changes nothing.
-		return checkAdopted(op, settings)
-	}
-	if old != nil {
-		m.removeQueue(old, fx)
-	}
-	if err := m.adopt(ordinal, op, fx); err != nil {
-		return err
-	}
-	m.queues.find(op.Queue).fence = fence{epoch: op.Number}
-	// The queue has brought along the sequence numbers of its producers. Such records may now exceed the group's
-	// memory limit for them.
-	m.producers.limitFormer()
-	return nil
 }
 
 // checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips the rest
@@ -217,84 +148,25 @@ func (q *queueState) arrivalEpoch() uint64 {
 	return q.arrival.number
 }
 
-// RelocationPriority is the priority of the consumer that copies a queue's messages to its next group.
-const RelocationPriority = math.MinInt32
-
-// AppendDepart appends the op Depart, which says that the queue's ready messages are about to be
-// copied to its next group. From then on only a consumer with RelocationPriority gets these
-// messages, and none of them expires or is dropped in this group. Without this rule, a message
-// could be dead-lettered in both groups, because a later leader can't tell which messages were
-// copied. The last argument identifies the queue as in AppendAbandon. Brokers understand the op from
-// format level 2 on.
-func AppendDepart(dst []byte, q entry.QueueID, number uint64) []byte {
-	return binary.LittleEndian.AppendUint64(appendOp(dst, Depart, q), number)
-}
-
-// Departed reports whether a Depart was applied to a queue.
-func (m *Machine) Departed(id entry.QueueID) bool {
-	q := m.queues.find(id)
-	return q != nil && q.departed
-}
-
-// AppendAbandon appends the removal of a queue that was relocated to another group. The number must
-// match queueState.number. If the queue has meanwhile been relocated back to this group, it has a
-// different number and the op does nothing. The op also does nothing if the queue has taken part in a relocation
-// with an epoch. AppendVacate removes those queues.
-func AppendAbandon(dst []byte, q entry.QueueID, number uint64) []byte {
-	return binary.LittleEndian.AppendUint64(appendOp(dst, Abandon, q), number)
-}
-
-// applyRelocationStep applies a step of a relocation to its queue, which exists. A step may come late, when the queue
-// is in a later relocation, or has left this group and come back. So most ops carry one of two values in op.Number:
-//
-//   - An epoch is higher for each later relocation. q.fence.epoch is the highest that the queue has seen.
-//   - A number identifies the relocation that once brought the queue to this group (q.number).
-//
-// Each case checks that its op is not late, and otherwise does nothing.
-func (m *Machine) applyRelocationStep(q *queueState, op *Op, fx *Effects) {
-	switch op.Kind {
-	case Seal, Unseal, Freeze:
-		if op.Number > q.fence.epoch {
-			q.thaw(fx)
-			q.fence = fence{epoch: op.Number, sealed: op.Kind != Unseal, frozen: op.Kind == Freeze}
-			m.current.touch(q, fx)
-		}
-	case Depart:
-		m.depart(q, op, fx)
-	case Arrived:
-		if !q.arriving() {
-			return
-		}
-		if q.fence.frozen {
-			q.thaw(fx)
-		} else {
-			q.arrival.complete = true
-			fx.Arrived = append(fx.Arrived, q.id)
-		}
-		m.current.touch(q, fx)
-	case Carried:
-		if q.number() == op.Number && op.UpTo >= FirstDelayed {
-			m.remove(q, uint64(FirstDelayed), uint64(op.UpTo), fx)
-		}
-	case DelayedArrived:
-		q.applyDelayedArrived(fx)
-	case Abandon:
-		if q.number() == op.Number && q.fence.epoch == 0 {
-			m.removeQueue(q, fx)
-		}
+// raiseFence applies an op Freeze or Unseal, unless the queue has seen that epoch or a later one.
+func raiseFence(current *currentEntry, q *queueState, to fence, fx *Effects) {
+	if to.epoch > q.fence.epoch {
+		q.thaw(fx)
+		q.fence = to
+		current.touch(q, fx)
 	}
 }
 
-// depart applies a Depart. The messages that pause before a retry become ready, so that the consumer that copies the
-// queue to its next group gets them too. They keep their count of requeues and the rest of their pause, which that
-// consumer reads with Machine.RetryState.
-func (m *Machine) depart(q *queueState, op *Op, fx *Effects) {
-	if q.number() == op.Number {
-		q.departed = true
+// applyArrived lets a queue that has come from another group deliver all its messages.
+func applyArrived(current *currentEntry, q *queueState, fx *Effects) {
+	if !q.arriving() {
+		return
 	}
-	if q.departed && q.retries != nil {
-		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{Last: math.MaxUint64}})})
-		fx.DueChanged = append(fx.DueChanged, q.id)
-		m.current.touch(q, fx)
+	if q.fence.frozen {
+		q.thaw(fx)
+	} else {
+		q.arrival.complete = true
+		fx.Arrived = append(fx.Arrived, q.id)
 	}
+	current.touch(q, fx)
 }

@@ -11,35 +11,6 @@ import (
 //
 // A late ack needs no special step, because the op Settle removes a message whatever its owner is. A late rejection
 // must first take the message from its owner, so that it can be dead-lettered: see RejectLate.
-//
-// By then, the queue may have been relocated to another group. The client's broker then sends the ack there too, as an
-// op SettleRelocated. A delivered message has the same id there. Only messages that were published after the queue's
-// seal get new ids, and the former group never delivers those to clients: see AppendSeal.
-
-// AppendSettleRelocated appends a Settle for messages that a former group of the queue has delivered. If one of the
-// messages is still on its way to this group, it will be ignored when it arrives. Brokers understand the op from
-// format level 6 on.
-func AppendSettleRelocated(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
-	return appendRanges(appendOp(dst, SettleRelocated, q), ranges)
-}
-
-// countAsArrived is called for an op SettleRelocated. Some of its messages may still be on their way from the former
-// group, and must not enter the queue afterwards. So it records them as arrived, and Machine.enqueueRelocated then
-// ignores them as repeats.
-//
-// It covers only ids up to arrival.limits, the last id of each priority level that the former group had given out
-// when this group took the queue over. With the limit 100, it records 98 to 100 of the range 98 to 103.
-func (q *queueState) countAsArrived(ranges []entry.Range) {
-	if q.arrival == nil {
-		return
-	}
-	for _, r := range ranges {
-		r.Last = min(r.Last, q.arrival.limits[q.rankOf(uint64(r.First))])
-		if r.First <= r.Last {
-			q.arrival.arrivedIDs.AddRange(r)
-		}
-	}
-}
 
 // RejectLate applies a late rejection: it puts the messages in the state "settling", even if they are ready or
 // another channel holds them now. It returns the messages that the caller must dead-letter. It skips the messages that

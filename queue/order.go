@@ -33,11 +33,9 @@ func (dq *dispatchQueue) startOrder() {
 	}
 }
 
-// ordersByKey reports whether keys decide which message is next. They don't during a relocation:
-// the former group gives all ready messages to the one consumer that copies them to the new group, and the new
-// group withholds all messages.
+// ordersByKey reports whether keys decide which message is next. An arriving queue withholds all its messages.
 func (dq *dispatchQueue) ordersByKey() bool {
-	return dq.order != nil && !dq.state.departed && !dq.state.arriving()
+	return dq.order != nil && !dq.state.arriving()
 }
 
 // HeldKeys returns the number of the queue's keys that have a holder.

@@ -66,12 +66,11 @@ func (use *pendingUse) count(dq *dispatchQueue) {
 	use.waiting = nil
 }
 
-// hasRoom reports whether the memory limit lets a queue deliver one more message, or add one to its lines. A queue that
-// is leaving the group (departed) always may, because its deliveries only copy the messages to its next group. If the
+// hasRoom reports whether the memory limit lets a queue deliver one more message, or add one to its lines. If the
 // result is false, the queue is dispatched again when it changes, or when the group's total falls below the limit.
 func (use *pendingUse) hasRoom(dq *dispatchQueue) bool {
 	use.count(dq)
-	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes || dq.state.departed {
+	if use.bytes < use.limit || dq.pendingBytes < leastPendingBytes {
 		return true
 	}
 	if !dq.atLimit {

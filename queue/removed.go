@@ -55,15 +55,9 @@ func (ow *ownership) settled(dq *dispatchQueue, op Change, count uint64, fx *Eff
 	for why := figures.Acked + 1; why <= figures.Moved && rest > 0; why++ {
 		n := min(reasons[why], rest) // A purge in the same entry may have removed some of the messages.
 		rest -= n
-		if n == 0 {
-			continue
-		}
-		// A relocated (departed) queue's messages are copied to its next group by a no-ack consumer. They stay in
-		// the queue there, so they are not counted.
-		wereCopied := why == figures.TakenWithoutAck && dq.state.departed
-		if !wereCopied {
-			fx.noteRemoved(op.Queue, why, n)
-		}
+		fx.noteRemoved(op.Queue, why, n)
 	}
-	fx.noteRemoved(op.Queue, figures.Acked, rest)
+	if dq == nil || !dq.state.departed { // Otherwise the messages are in the queue's new group now.
+		fx.noteRemoved(op.Queue, figures.Acked, rest)
+	}
 }

@@ -89,7 +89,7 @@ func (d *Dispatcher) Reject(ch ChannelID, q entry.QueueID, ranges []entry.Range)
 func (d *Dispatcher) Resubmitted(ops []byte) {
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
-		if op.Kind != Settle && op.Kind != SettleRelocated {
+		if op.Kind != Settle {
 			continue
 		}
 		dq := d.open(op.Queue)

@@ -21,7 +21,7 @@ import (
 //     consumer has the flag, the lowest number wins. Several consumers may have the flag: a leader
 //     may have replaced an active consumer that seemed lost, and that consumer may then reattach to
 //     the next leader. That is why the latest activation wins. This rule also chooses among the consumers
-//     that reattach in this group after their queue was relocated here: see arrival.go.
+//     that reattach in this group after their queue was relocated here: see move.go.
 //  4. If an active consumer reattaches only after Dispatcher.Recovered was called, it has lost its
 //     precedence and gets a new number. That call ends the time in which a new leader waits for the gateways.
 //

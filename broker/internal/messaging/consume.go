@@ -256,7 +256,7 @@ func keptArguments(arguments amqp.Table) amqp.Table {
 // consumerPriority returns the argument x-priority, or 0 if it is absent.
 func consumerPriority(arguments amqp.Table) int32 {
 	n, _ := amqp.Integer(arguments["x-priority"])
-	// The priorities up to BridgePriority are reserved for the consumers of relocations and migrations.
+	// The priorities up to BridgePriority are reserved.
 	return int32(min(max(n, queue.BridgePriority+1), 1<<31-1))
 }
 

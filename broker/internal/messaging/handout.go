@@ -1,9 +1,5 @@
 package messaging
 
-import (
-	"github.com/mirrormq/mirrormq/internal/model/topology"
-)
-
 // With QoS 2, an MQTT client must not get a message twice. But if a group's leader counts this broker as lost, it
 // requeues the broker's unacked messages, and delivers them again. So the protocol remembers each message, and drops
 // further copies of it. It may forget the message once no further copy can come.
@@ -18,9 +14,8 @@ import (
 //   - The ack had no effect, because the channel was closed or the consumer timeout had requeued the message.
 //   - This process was paused, so the writer may still hold a copy back.
 
-// Handout records from which queue a delivery has come, and when.
+// Handout records when a delivery has come.
 type Handout struct {
-	queue *topology.Queue
 	epoch uint32 // how often this process had been paused when the delivery arrived
 }
 
@@ -30,10 +25,4 @@ func (ch *Channel) MayComeAgain(tag uint64, h Handout) bool {
 	isIgnored := !ch.IsOpen() || ch.unacked.mayHaveExpired(tag)
 	mayBeHeldBack := h.epoch != ch.conn.service.config.Pause.Epoch() // See stale.go.
 	return isIgnored || mayBeHeldBack
-}
-
-// IsStillArriving reports whether a former group may still pass messages on to a delivery's queue, because an older
-// release has begun its move. Such messages come after newer ones. Safe from any goroutine.
-func (c *Connection) IsStillArriving(h Handout) bool {
-	return c.service.routing.CurrentRecord(h.queue).Former != 0
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/host/pause"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -34,16 +33,5 @@ func TestWhenAnAckedMessageMayComeAgain(t *testing.T) {
 				t.Errorf("%s: MayComeAgain returns %v, want %v", name, got, c.want)
 			}
 		})
-	}
-}
-
-func TestAQueueIsArrivingUntilItsFormerGroupIsEmpty(t *testing.T) {
-	u := newQueueAtLevel(t, topology.MoveLevel-1)
-	h := Handout{queue: u.state.QueueByID(1)}
-	for _, home := range []topology.Home{{Group: 1, Next: 2}, {Group: 2, Former: 1}, {Group: 2}} {
-		u.step(home)
-		if got, want := u.ch.conn.IsStillArriving(h), home.Former == 1; got != want {
-			t.Errorf("at %+v, IsStillArriving returns %v, want %v", home, got, want)
-		}
 	}
 }

@@ -112,7 +112,7 @@ type Delivery struct {
 	// Queue and Message name the message. They stay the same when it is delivered again, by any broker.
 	Queue   entry.QueueID
 	Message entry.MessageID
-	Handout Handout // which group made the delivery, and when; Channel.MayComeAgain needs that
+	Handout Handout // when the delivery came; Channel.MayComeAgain needs that
 
 	Exchange, RoutingKey []byte
 	BCC                  entry.Keys // further keys that have routed the message; no client may see them

@@ -59,11 +59,9 @@ type movingQueue struct {
 	committed bool
 }
 
-func newMovingQueue(t *testing.T) *movingQueue { return newQueueAtLevel(t, topology.FormatLevel) }
-
-func newQueueAtLevel(t *testing.T, level uint64) *movingQueue {
+func newMovingQueue(t *testing.T) *movingQueue {
 	u := &movingQueue{t: t, state: fakes.WithQueue(t, "q")}
-	u.change(topology.AppendRaiseFormatLevel(nil, level))
+	u.change(topology.AppendRaiseFormatLevel(nil, topology.FormatLevel))
 	s := newTestService(nil, nil)
 	s.useMetadata(changingTopology{&fakes.Backend{Topology: u.state}})
 	s.config.Group = func(id entry.GroupID) Group { return &u.groups[id] }

@@ -286,7 +286,7 @@ func (w *writer) appendDelivery(d *delivery, content entry.Content, storedBody [
 	}
 	next := Delivery{
 		Tag: e.tag, Consumer: to.tag, Get: to.get, Redelivered: d.redelivered, Remaining: d.remaining,
-		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{to.channelQueue.queue, d.epoch},
+		Queue: to.channelQueue.queue.ID, Message: d.message, Handout: Handout{d.epoch},
 		Exchange: content.Exchange, RoutingKey: content.RoutingKey, BCC: content.BCC, Sections: content.Sections,
 		Properties: content.Properties, Size: len(content.Body), IsEncoded: d.isEncoded(&content), of: d,
 	}

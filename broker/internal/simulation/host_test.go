@@ -27,7 +27,7 @@ const (
 // With these sizes, a megabyte of messages leads to rotations, checkpoints and compactions.
 var small = broker.Scale{
 	SegmentBytes: 128 << 10, SlackBytes: 256 << 10, CheckpointBytes: 64 << 10, ThinBytes: 4 << 10,
-	RetainBytes: 64 << 10, RetainReachableBytes: 512 << 10, RecentBytes: 64 << 10, KeepRelocated: 5 * time.Second,
+	RetainBytes: 64 << 10, RetainReachableBytes: 512 << 10, RecentBytes: 64 << 10,
 }
 
 // host is a broker's machine. It starts its broker again whenever that has ended, as systemd does.

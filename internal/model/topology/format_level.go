@@ -29,7 +29,7 @@ import (
 //	    AppendRelocateQueue, and the ops from queue.Adopt through queue.Configure
 //	    AppendPutPolicy, and lookaheads in permissions
 //	    AppendPutLimit, AppendPutParameter, AppendPutTopicPermission
-//	    the messages from gateway.MsgAdopt through peermsg.Answer
+//	    the messages from gateway.MsgExpiries through peermsg.Answer
 //	    password hashes other than SHA-256, AppendNoteDefinitions, AppendKeepSessionKey
 //	    heartbeats of quiescent groups, sent along with hellos (backbone.kindBeat)
 //	2   commit 031437b6, on the way to release 0.3.0:
@@ -45,7 +45,7 @@ import (
 //	    migrations (migration.go)
 //	    the ops queue.Delayed and queue.Due
 //	    queue.Settings.QuorumPriorities, and gateway.NewTimeOut
-//	    the ops in queue/delay_transfer.go, gateway.MsgDelayed, and retry states in the reply to MsgExpiries
+//	    the ops queue.Carried and queue.DelayedArrived, and gateway.MsgTime
 //	    the ops queue.Return and queue.Retried, queue.Settings.Retry, and queue.Delivery.Acquired
 //	    exchanges of UpstreamExchangeKind, and gateway.MsgDemand
 //	    the exchange types in exchange_kind.go, history queues (history.go), and gateway.MsgBrowse

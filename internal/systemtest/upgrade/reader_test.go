@@ -96,9 +96,6 @@ func (r *reader) queue(vhost, name string) *queueState {
 // compare reads every queue through every broker, because each broker has its own copy.
 func (r *reader) compare() {
 	r.t.Helper()
-	for _, name := range r.manifest.Moving {
-		r.awaitArrival(r.queue("/", name))
-	}
 	for broker := range r.amqp {
 		for i := range r.queues {
 			r.read(broker, &r.queues[i])

@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -62,8 +61,6 @@ func (a *queueAccess) messagesError(err error) error {
 		return cmp.Or(a.life.Partitioned(), apitypes.ErrElsewhere)
 	case errors.Is(err, raftgroup.ErrNotLeader): // The request may have taken effect.
 		return cmp.Or(a.life.Partitioned(), errors.New("another broker has become the queue's leader: try again"))
-	case errors.Is(err, queuegroup.ErrInTransit):
-		return apitypes.Refused("%w", err)
 	}
 	return err
 }

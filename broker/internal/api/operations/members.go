@@ -124,7 +124,7 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 	case q.Move.To != 0:
 		return apitypes.Refused("queue %q is being copied to group %d: wait for that, or cancel it by moving the queue to its present group, %d", name, q.Move.To, q.Group)
 	case q.IsMoving():
-		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived, which takes at least a minute", name, q.Former, q.Group)
+		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived", name, q.Former, q.Group)
 	}
 	moved, err := a.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {

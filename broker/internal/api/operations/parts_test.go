@@ -6,7 +6,6 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -46,11 +45,5 @@ func TestAMissingQueueIsNotFound(t *testing.T) {
 		if !errors.Is(err, apitypes.ErrNotFound) {
 			t.Errorf("%s returned %v, want ErrNotFound", request, err)
 		}
-	}
-}
-
-func TestAQueueInTransitIsRefused(t *testing.T) {
-	if err := new(queueAccess).messagesError(queuegroup.ErrInTransit); !errors.Is(err, apitypes.ErrRefused) {
-		t.Errorf("got %v, want ErrRefused", err)
 	}
 }

@@ -118,10 +118,8 @@ func (f *Flushes) holdAll(moving []*topology.Queue) {
 
 // flush waits for this broker's part in a step of some queues' moves.
 func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
-	hasWork := func(q topology.RelocatedQueue) bool {
-		return q.Now.Former != 0 || (q.Now.Next != 0 && !q.Now.Move.HandedOver)
-	}
-	if slices.ContainsFunc(queues, hasWork) {
+	beginsHold := func(q topology.RelocatedQueue) bool { return q.Now.Next != 0 && !q.Now.Move.HandedOver }
+	if slices.ContainsFunc(queues, beginsHold) {
 		// This call returns once the connections have submitted the publishes that they had already routed.
 		f.observer.OnRelocated(f.Context, count)
 	}
@@ -140,17 +138,10 @@ func (f *Flushes) flush(count uint64, queues []topology.RelocatedQueue) {
 
 // waitOf returns the wait of a flush for a held queue.
 func (f *Flushes) waitOf(q *topology.Queue) func(context.Context) error {
-	switch {
-	case q.Move.HandedOver: // The result follows the gateway's report.
+	if q.Move.HandedOver { // The result follows the gateway's report.
 		return func(ctx context.Context) error {
 			_, err := f.gateways.Get(q.Next).SubmitAndWait(ctx, raftgroup.TakeOps())
 			return err
-		}
-	case q.Move.To == 0:
-		// An older release has begun this hold. It would leave unacked messages in the old group, where the gateways
-		// no longer reach them. So the flush lasts until that broker has given up.
-		return func(ctx context.Context) error {
-			return f.topology.Await(ctx, func(s *topology.State) bool { return !isStillHeld(s, q) })
 		}
 	}
 	// A majority is not enough for the earlier publishes, because one may have a higher ack quorum.
@@ -204,13 +195,4 @@ func (f *Flushes) awaitHere(ctx context.Context, index uint64) (flushed bool) {
 		return flushed || err != nil
 	})
 	return flushed
-}
-
-// CheckFlushed reports whether, on all brokers, the publishes that were routed before the entry at index are no longer
-// in flight. On a standalone broker, it blocks until that flush has ended.
-func (f *Flushes) CheckFlushed(index uint64) bool {
-	if f.isAlone() {
-		return f.awaitHere(f.Context, index)
-	}
-	return f.others.FlushedEverywhere(index)
 }

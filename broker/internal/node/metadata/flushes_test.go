@@ -46,13 +46,13 @@ type heldStore struct {
 	flushed   chan struct{} // closed at the end of the flush
 }
 
-func newHeldStore(t *testing.T, level uint64, clients Observer) *heldStore {
+func newHeldStore(t *testing.T, clients Observer) *heldStore {
 	s, leader := &heldStore{lonelyStore: newLonelyStore(t), flushed: make(chan struct{})}, newLonelyStore(t)
 	leader.replica.mu.state = topology.New()
 	declare, err := topology.AppendDeclareQueue(nil, &topology.Queue{ID: 1, Group: 1, Vhost: "/", Name: "q", Durable: true})
 	testsupport.Must(t, err)
-	leader.apply(append(topology.AppendRaiseFormatLevel(nil, level), declare...))
-	leader.apply(topology.AppendSetMove(nil, 1, 0, topology.Move{To: 2})) // A lower level refuses this.
+	leader.apply(append(topology.AppendRaiseFormatLevel(nil, topology.MoveLevel), declare...))
+	leader.apply(topology.AppendSetMove(nil, 1, 0, topology.Move{To: 2}))
 	leader.apply(topology.AppendRelocationStep(nil, 1, leader.QueueByID(1).Epoch, topology.Home{Group: 1}, topology.Home{Group: 1, Next: 2}))
 	s.replica.mu.state = leader.replica.mu.state
 
@@ -101,7 +101,7 @@ func (s *heldStore) expect(isHeld, isFlushed bool) {
 
 func TestAHoldIsFlushedOnceTheOldGroupHasTheEarlierRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newHeldStore(t, topology.MoveLevel, idlePublisher{})
+		s := newHeldStore(t, idlePublisher{})
 		s.expect(true, false)
 		s.applyLast()
 		s.expect(true, true)
@@ -110,15 +110,6 @@ func TestAHoldIsFlushedOnceTheOldGroupHasTheEarlierRequests(t *testing.T) {
 
 func TestAGatewayHoldsAQueueOnlyAfterTheRoutedPublishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		newHeldStore(t, topology.MoveLevel, blockedPublisher{}).expect(false, false)
-	})
-}
-
-// That release would leave unacked messages in the old group, where the gateways no longer reach them.
-func TestAHoldOfAnOlderReleaseIsNeverFlushed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newHeldStore(t, topology.MoveLevel-1, idlePublisher{})
-		s.applyLast()
-		s.expect(true, false)
+		newHeldStore(t, blockedPublisher{}).expect(false, false)
 	})
 }

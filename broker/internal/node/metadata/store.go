@@ -76,7 +76,7 @@ type Observer interface {
 	// OnTracing is called with the vhosts whose firehose (RabbitMQ's tracing of messages) is on, whenever that list
 	// may have changed. It must not read the topology.
 	OnTracing(vhosts []string)
-	// OnRelocated is called when a queue is held, or an older release has switched its group. It returns once this
+	// OnRelocated is called when a queue is held. It returns once this
 	// broker's clients have submitted all publishes that they have routed, or when ctx ends. The argument
 	// "relocations" is the new value of Store.Relocations, a counter that rises with each step of a move.
 	OnRelocated(ctx context.Context, relocations uint64)

@@ -187,9 +187,6 @@ func (a *AppliedIndexes) publishing() []string {
 	return names
 }
 
-// FlushedEverywhere is like AwaitFlushed but does not wait.
-func (a *AppliedIndexes) FlushedEverywhere(index uint64) bool { return len(a.Unflushed(index)) == 0 }
-
 // Unflushed returns the brokers for which AwaitFlushed would wait.
 func (a *AppliedIndexes) Unflushed(index uint64) []string {
 	a.mu.Lock()

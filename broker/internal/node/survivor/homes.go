@@ -24,7 +24,7 @@ import (
 //	has another queue of that name   have messages     the other queue gets them
 //
 // The Reconciler later removes the queues that are still unregistered. A relocation of release 0.6.0 that was already
-// carrying messages at the cut goes on by itself, because copying its backlog would delay the promotion.
+// carrying messages at the cut is left to package upgrade, which keeps the order of those messages.
 
 // part is what one group has of a queue.
 type part struct {

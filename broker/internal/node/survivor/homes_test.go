@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/oldmove"
 	"github.com/mirrormq/mirrormq/broker/internal/node/standby"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -88,9 +89,8 @@ func (f *formerSite) ack(g entry.GroupID, id entry.MessageID) {
 func (f *formerSite) switchGroups() (epoch uint64) {
 	held, switched := topology.Home{Group: 1, Next: 2}, topology.Home{Group: 2, Former: 1}
 	epoch = f.commit(entry.Topology, topology.AppendRelocationStep(nil, 1, 0, topology.Home{Group: 1}, held))
-	f.commit(1, queue.AppendSeal(nil, 1, epoch))
-	takeOver, _ := f.groups[1].AppendTakeOver(nil, 1, epoch)
-	f.commit(2, takeOver)
+	f.commit(1, oldmove.AppendSeal(nil, 1, epoch))
+	f.commit(2, oldmove.TakeOver(f.groups[1], 1))
 	f.commit(entry.Topology, topology.AppendRelocationStep(nil, 1, epoch, held, switched))
 	f.commit(1, queue.AppendDepart(nil, 1, 0))
 	return epoch
@@ -136,7 +136,7 @@ func (s *stoppedStandby) promoted() (known *topology.State, bodies []string) {
 	}
 	state, _, err := raftgroup.Restore(s.log, q.Group, queue.NewMachine, queue.Restore)
 	testsupport.Must(s.t, err)
-	if info, exists := state.Queue(q.ID); !exists || (q.Former == 0 && (info.Sealed || info.Arriving || state.Departed(q.ID))) {
+	if info, exists := state.Queue(q.ID); !exists || (q.Former == 0 && (info.Sealed || info.Arriving)) {
 		s.t.Errorf("group %d has the queue as %+v, want it to serve", q.Group, info)
 	}
 	state.Each(q.ID, 0, func(m queue.Message) bool {

@@ -3,8 +3,6 @@ package mqttserver
 import (
 	"slices"
 	"time"
-
-	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 )
 
 // A queue may deliver a flight's message again. Such a redelivery is called a copy. The sender recognizes it by its
@@ -93,19 +91,13 @@ func (s *sender) orphan(f *flight) {
 }
 
 // endOrphans stops waiting for the orphans' messages, once orphanTime has passed. The sender calls it when its queue
-// delivers a message for the first time; h describes that delivery. A queue sends its redeliveries before such a
-// message, so no copy can follow. The exception is a relocated queue whose former group may still pass older
-// messages on, which IsStillArriving reports.
+// delivers a message for the first time. A queue sends its redeliveries before such a message, so no copy can follow.
 //
 // An orphan in awaitsCopy then leaves the list. One in awaitsRec can't repeat its PUBLISH, so it goes on as if its
 // PUBREC had come. One in awaitsComp becomes an ordinary flight. REQUIRES: mu held.
-func (s *sender) endOrphans(h messaging.Handout) {
+func (s *sender) endOrphans() {
 	// While messages wait in the sender, one of them may be an orphan's copy.
 	if s.mu.orphaned.IsZero() || time.Since(s.mu.orphaned) < orphanTime || len(s.mu.waiting) > 0 {
-		return
-	}
-	if s.conn.IsStillArriving(h) {
-		s.mu.orphaned = time.Now()
 		return
 	}
 	s.mu.orphaned = time.Time{}

@@ -116,7 +116,7 @@ func (s *sender) offerQueued(ch *channel, d *messaging.Delivery) {
 		// This is a first delivery from the session's queue for QoS 1 and 2. Some flights, called orphans, wait for
 		// that queue to redeliver their messages. A queue sends its redeliveries before any first delivery, so the
 		// orphans may be able to stop waiting.
-		s.endOrphans(d.Handout)
+		s.endOrphans()
 	}
 	if !wanted { // All matching subscriptions refuse the message, for example because of No Local.
 		s.settleSoon(o.from, matched[0].refusal(m))

@@ -46,7 +46,7 @@ func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), rel
 		done(err)
 		return
 	}
-	if mv := c.detour(spec.Queue, released); mv != nil && spec.Priority != RelocationPriority {
+	if mv := c.detour(spec.Queue, released); mv != nil {
 		repeat := func(at *Client, released *move) { at.attach(spec, to, done, released) }
 		c.followForChannel(mv, spec.Channel, spec.ID, repeat, func() { done(queue.ErrConsumer) })
 		return
@@ -84,7 +84,7 @@ func (c *Client) Detach(id queue.ConsumerID, done func()) {
 		at.mu.Unlock()
 		done()
 	}
-	c.call(&call{message: *NewDetach(id, false), answer: answered}, nil)
+	c.call(&call{message: *NewDetach(id), answer: answered}, nil)
 }
 
 // Precedence returns a consumer's rank in the choice of a single active consumer, or 0 for an unknown consumer.

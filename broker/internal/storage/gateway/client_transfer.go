@@ -134,7 +134,7 @@ func (c *Client) takeQueue(q entry.QueueID, to *Client) (*consumerTable, channel
 		return ch
 	}
 	for id, f := range base.InKeyOrder(c.mu.consumers.all) {
-		if f.Queue == q && f.Priority != RelocationPriority {
+		if f.Queue == q {
 			c.noteMovedConsumer(takePart(f.Channel), id, q)
 			consumers.put(id, f)
 			c.mu.consumers.remove(id)
@@ -160,17 +160,12 @@ func (c *Client) noteMovedConsumer(ch *channel, id queue.ConsumerID, q entry.Que
 	ch.movedConsumers = append(ch.movedConsumers, id)
 }
 
-// queueOf returns a consumer's queue, or 0 if the consumer is unknown. It is also 0 for the carrier of an older kind of
-// relocation, which consumes in the group that its queue has left. REQUIRES: mu held.
+// queueOf returns a consumer's queue, or 0 if the consumer is unknown. REQUIRES: mu held.
 func (c *Client) queueOf(id queue.ConsumerID) entry.QueueID {
-	f := c.mu.consumers.all[id]
-	switch {
-	case f == nil:
-		return c.mu.movedConsumers[id]
-	case f.Priority == RelocationPriority:
-		return 0
+	if f := c.mu.consumers.all[id]; f != nil {
+		return f.Queue
 	}
-	return f.Queue
+	return c.mu.movedConsumers[id]
 }
 
 // followForChannel is move.follow for a request that gives a channel messages: a Get, or the Attach of the given

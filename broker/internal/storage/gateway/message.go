@@ -60,8 +60,9 @@ const (
 	MsgCopy
 	MsgCopied
 
-	// From a Client to a Server, since release 0.2.0.
-	MsgAdopt // only an older release sends it, to begin a move, and this one refuses
+	_ // no longer sent
+
+	// From a Client of release 0.7.0 to a Server, which refuses it: see NewTimeReply.
 	MsgExpiries
 
 	_ // peermsg.Question
@@ -70,7 +71,7 @@ const (
 	// From a Client to a Server, from format level 3 on.
 	MsgDemand
 	MsgBrowse
-	MsgDelayed
+	MsgTime
 
 	// From a Client to a Server, from format level 4 on.
 	MsgStream

@@ -3,7 +3,6 @@ package gateway
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -82,32 +81,20 @@ func NewAttachReply(id queue.ConsumerID, precedence uint64, err error) *Message 
 	return m
 }
 
-// NewDetach detaches a consumer. The argument "follows" is true if the consumer will attach again in the group to
-// which its queue is relocated.
-//
-// A MsgDetach has three flags: flag 0 is "follows", flag 1 marks NewDetachClients, and flag 2 marks NewTimeOut.
-func NewDetach(id queue.ConsumerID, follows bool) *Message {
-	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}, n: flagBits(follows)}
-}
-
-// NewDetachClients detaches all clients' consumers from a queue that is being relocated.
-func NewDetachClients(q entry.QueueID) *Message {
-	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{Queue: q}, n: flagBits(false, true)}
+// NewDetach detaches a consumer. Flag 2 of a MsgDetach marks NewTimeOut, and the flags 0 and 1 are unused.
+func NewDetach(id queue.ConsumerID) *Message {
+	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id}}
 }
 
 // NewTimeOut tells the leader that a consumer has not acked in time (a consumer timeout). The leader stops delivering
 // to the consumer, and its reply follows the last delivery. The caller then requeues the consumer's messages, and
 // calls Client.Detach. The id is 0 if the messages came from basic.get, or if their consumer is detached already.
-// Brokers understand the message from format level 3 on.
 func NewTimeOut(q entry.QueueID, id queue.ConsumerID) *Message {
 	return &Message{Kind: MsgDetach, Consumer: queue.Consumer{ID: id, Queue: q}, n: flagBits(false, false, true)}
 }
 
 // IsTimeOut reports whether m was created by NewTimeOut.
 func (m *Message) IsTimeOut() bool { return m.Kind == MsgDetach && m.flag(2) }
-
-// Detach reads a MsgDetach.
-func (m *Message) Detach() (follows, allClients bool) { return m.flag(0), m.flag(1) }
 
 // NewGet takes one message for a channel.
 func NewGet(id queue.ChannelID, q entry.QueueID, noAck bool) *Message {
@@ -129,7 +116,7 @@ func NewClose(id queue.ChannelID) *Message { return &Message{Kind: MsgClose, Cha
 
 // NewSentAway closes a channel whose broker has disconnected the client, because that broker stops, drains or fails.
 // An auto-delete queue on disk then waits for a new consumer, instead of being deleted. Flag 0 marks such a
-// MsgClose; releases up to 0.5.0 ignore the flag.
+// MsgClose.
 func NewSentAway(id queue.ChannelID) *Message {
 	return &Message{Kind: MsgClose, Channel: id, n: flagBits(true)}
 }
@@ -195,34 +182,3 @@ func (m *Message) needed() []uint64        { return m.numbers }
 
 // Queues reads a MsgCount.
 func (m *Message) Queues() []entry.QueueID { return convert[entry.QueueID](m.numbers) }
-
-// NewExpiries asks when messages expire.
-func NewExpiries(q entry.QueueID, ranges []entry.Range) *Message {
-	return &Message{Kind: MsgExpiries, Queue: q, Ranges: ranges}
-}
-
-// NewExpiriesReply answers a MsgExpiries with one number for each message: 0 if it doesn't expire, and otherwise its
-// remaining milliseconds plus 1. If any message has a retry state, a pair for each message follows: how often it was
-// requeued, and how long it must still wait for its retry. No message has such a state below format level 3.
-func NewExpiriesReply(left []uint64, retries []queue.RetryState) *Message {
-	if slices.ContainsFunc(retries, func(s queue.RetryState) bool { return s != queue.RetryState{} }) {
-		for _, s := range retries {
-			left = append(left, uint64(s.Acquired), uint64(s.Pause))
-		}
-	}
-	return &Message{Kind: MsgReply, numbers: left}
-}
-
-// expiries reads the reply for n messages.
-func (m *Message) expiries(n int) (left []uint64, retries []queue.RetryState, err error) {
-	if len(m.numbers) != n && len(m.numbers) != 3*n {
-		return nil, nil, ErrMalformed
-	}
-	retries = make([]queue.RetryState, n)
-	// The first n numbers are the lifetimes. If more follow, they are a pair for each message.
-	pairs := m.numbers[n:]
-	for i := range len(pairs) / 2 {
-		retries[i] = queue.RetryState{Acquired: uint16(pairs[2*i]), Pause: time.Duration(pairs[2*i+1])}
-	}
-	return m.numbers[:n], retries, nil
-}

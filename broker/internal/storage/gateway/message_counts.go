@@ -25,8 +25,7 @@ type QueueCounts struct {
 	Bytes          uint64
 	Published      uint64
 	// Number identifies the relocation that brought the queue to this group, and is 0 if the queue was created here.
-	// A queue that leaves and comes back keeps its id, but gets another Number. The field is set from format level 1
-	// on.
+	// A queue that leaves and comes back keeps its id, but gets another Number.
 	Number uint64
 	// Oldest is when the oldest message arrived, in Unix nanoseconds; 0 if unknown.
 	Oldest int64
@@ -49,24 +48,17 @@ func (c *QueueCounts) Messages() uint64 { return c.Ready + c.Unacked + c.Delayed
 // NextOffset returns the offset of a stream's next message.
 func (c *QueueCounts) NextOffset() uint64 { return c.FirstOffset + c.Ready + c.SkippedOffsets }
 
-// These are the numbers of values in the counts of one queue. Each request says how many values its sender knows,
+// countFields is the number of values in the counts of one queue. Each request says how many values its sender knows,
 // and the reply has no more.
-const (
-	countFields          = 45 // this release
-	fieldsWithoutReasons = 20 // release 0.3.0
-	minCountFields       = 13 // release 0.2.0
-)
+const countFields = 45
 
 // fields lists the counts in their order on the wire. Add a new one at the end, and raise countFields.
 func (c *QueueCounts) fields() [countFields]any {
 	removed, discarded := &c.Removed, &c.Discarded
 	return [...]any{
-		// Release 0.2.0:
 		&c.Ready, &c.Unacked, &c.Consumers, &c.Bytes, &c.Published,
 		&c.Delivered, &c.DeliveredNoAck, &c.Redelivered, &c.Got, &c.Acked, &c.GotNoAck, &c.Number, &c.Oldest,
-		// Release 0.3.0:
 		&c.Delayed, (*int64)(&c.DueIn), &c.Deduplicated, &c.Retried, &c.ConsumerTimeouts, &c.HeldKeys, &c.OverDeliveryLimit,
-		// Up to release 0.5.0:
 		&c.GetsDeadLetters, &c.DeadLettered,
 		&removed[figures.Acked], &removed[figures.TakenWithoutAck], &removed[figures.Rejected], &removed[figures.Expired],
 		&removed[figures.OverLengthLimit], &removed[figures.OverDeliveryLimit], &removed[figures.Purged],
@@ -74,11 +66,9 @@ func (c *QueueCounts) fields() [countFields]any {
 		&discarded[figures.NoDeadLetterExchange], &discarded[figures.NoSuchExchange], &discarded[figures.NoRoute],
 		&discarded[figures.Cycle], &discarded[figures.TargetFull],
 		&c.ExtraMemory, &c.FirstOffset, &c.Segments,
-		// Release 0.6.0:
 		&c.GotNothing, &c.DeduplicationKeys,
-		// Release 0.7.0:
 		(*uint64)(&c.WaitsFor),
-		// Release 0.8.0:
+		// Release 0.7.0 lacks these:
 		&c.SkippedOffsets, &removed[figures.Damaged],
 	}
 }
@@ -117,7 +107,7 @@ func NewCount(q entry.QueueID) *Message {
 }
 
 // Reading says what the leader must wait for before it reads a queue's counts. The leader may treat any Reading as
-// Strict, and release 0.3.0 does. A Reading travels in the bits 1 to 3 of Message.n, because NewCountNow uses bit 0.
+// Strict. A Reading travels in the bits 1 and 2 of Message.n, because NewCountNow uses bit 0.
 type Reading uint64
 
 const (
@@ -129,10 +119,6 @@ const (
 	// Forecast is like Leased, but the leader need not wait for the commit of earlier publishes. It
 	// counts them as ready instead.
 	Forecast Reading = Leased | 1<<2
-	// OfClients is like Strict, but counts the consumers that forbid a deletion with if-unused. It leaves out the
-	// consumer that carries a relocated queue's messages to their new group. It adds one consumer if an unreachable
-	// broker may still have consumers of the queue. Releases up to 0.6.0 read it as Strict.
-	OfClients Reading = 1 << 3
 )
 
 // NewCountAs is like NewCount, with the given reading.
@@ -142,8 +128,8 @@ func NewCountAs(q entry.QueueID, r Reading) *Message {
 	return m
 }
 
-// Reading returns the reading of a MsgCount. The mask keeps the flags 1 to 3; Forecast includes the bit of Leased.
-func (m *Message) Reading() Reading { return Reading(m.n) & (Forecast | OfClients) }
+// Reading returns the reading of a MsgCount. Forecast includes the bit of Leased, so it serves as the mask.
+func (m *Message) Reading() Reading { return Reading(m.n) & Forecast }
 
 // NewCountNow asks for the counts of queues as the leader has them now. Unlike NewCount, it waits for nothing, so
 // the counts may be stale. It is meant for monitoring.
@@ -158,7 +144,7 @@ func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
 func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err error) *Message {
 	m := NewReply(err)
 	// request.m is the number of values that the sender knows for each queue.
-	perQueue := min(max(request.m, minCountFields), countFields)
+	perQueue := min(request.m, countFields)
 	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(perQueue))
 	for _, q := range request.Queues() {
 		c := count(q)
@@ -174,7 +160,7 @@ func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err 
 // The values that an older leader does not know are 0.
 func (m *Message) Counts(counts []QueueCounts) error {
 	// The reply doesn't say how many values it has for each queue, so derive that from its length.
-	perQueue := max(len(m.numbers)/max(len(counts), 1), minCountFields)
+	perQueue := max(len(m.numbers)/max(len(counts), 1), 1)
 	if len(m.numbers) != perQueue*len(counts) {
 		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))
 	}
@@ -184,13 +170,6 @@ func (m *Message) Counts(counts []QueueCounts) error {
 		all := c.fields()
 		for at, field := range all[:min(perQueue, countFields)] {
 			decodeCount(field, m.numbers[i*perQueue+at])
-		}
-		// Release 0.3.0 doesn't count removed messages by reason. Four of the reasons follow from its other counts.
-		if perQueue == fieldsWithoutReasons {
-			c.Removed = figures.Removed{
-				figures.Acked: c.Acked, figures.TakenWithoutAck: c.DeliveredNoAck + c.GotNoAck,
-				figures.OverDeliveryLimit: c.OverDeliveryLimit, figures.Duplicate: c.Deduplicated,
-			}
 		}
 	}
 	return nil

@@ -66,11 +66,10 @@ var examples = map[string]*Message{
 	"reply-dead-lettering": NewReply(ErrDeadLettering),
 	"attach":               NewAttach(someConsumer, 9, someRanges),
 	"attach-reply":         NewAttachReply(2, 3, queue.ErrExclusiveUse),
-	"detach":               NewDetach(2, true),
-	"detach-clients":       NewDetachClients(2),
+	"detach":               NewDetach(2),
 	"detach-time-out":      NewTimeOut(2, 0),
-	"count-leased":         fromRelease050(NewCountAs(2, Leased)),
-	"count-forecast":       fromRelease050(NewCountAs(2, Forecast)),
+	"count-leased":         knowing(40, NewCountAs(2, Leased)),
+	"count-forecast":       knowing(40, NewCountAs(2, Forecast)),
 	"get":                  NewGet(2, 3, true),
 	"get-reply":            NewGetReply(oneDelivery, nil, 4),
 	"close":                NewClose(2),
@@ -85,12 +84,10 @@ var examples = map[string]*Message{
 	"has-member-reply":     NewHasMemberReply(true),
 	"needed":               NewNeeded(),
 	"needed-reply":         NewNeededReply([]uint64{2, 3}),
-	"adopt":                {Kind: MsgAdopt, numbers: []uint64{2, 3}, m: 4},
-	"expiries":             NewExpiries(2, someRanges),
-	"expiries-reply":       NewExpiriesReply([]uint64{0, 3}, nil),
-	"count":                fromRelease020(NewCount(2)),
-	"count-now":            fromRelease020(NewCountNow(2, 3)),
-	"count-reply":          NewCountReply(fromRelease020(NewCount(2)), func(entry.QueueID) QueueCounts { return someCounts }, nil),
+	"expiries":             {Kind: MsgExpiries, Queue: 2, Ranges: someRanges},
+	"count":                knowing(13, NewCount(2)),
+	"count-now":            knowing(13, NewCountNow(2, 3)),
+	"count-reply":          NewCountReply(knowing(13, NewCount(2)), func(entry.QueueID) QueueCounts { return someCounts }, nil),
 	"fetch":                someFetch,
 	"fetched":              NewPiece(someFetch, 7, 0, someBytes),
 	"fetch-chunks":         someChunkFetch,
@@ -111,7 +108,7 @@ var examples = map[string]*Message{
 	"demand-reply":         NewDemandReply(true),
 	"browse":               NewBrowse(2, 20),
 	"browse-reply":         NewBrowseReply([]entry.Ref{{Index: 3, Offset: 4, Size: 5}}),
-	"delayed":              NewDelayed(2, 3, 4),
+	"time":                 NewTime(),
 }
 
 // The file testdata/messages.txt was written by version 0.2.0. Add a line for a new message, but never
@@ -138,40 +135,28 @@ func TestMessagesKeepTheirBytes(t *testing.T) {
 			}
 		}
 	}
-	const peerKinds = 13 // Package peermsg records those.
-	if len(kinds) != int(msgEnd)-1-peerKinds || len(words) != 2*len(examples) {
-		t.Errorf("%d kinds and %d examples are recorded, want %d and %d", len(kinds), len(words)/2, msgEnd-1-peerKinds, len(examples))
+	const otherKinds = 14 // Package peermsg records 13 kinds, and one is no longer sent.
+	if len(kinds) != int(msgEnd)-1-otherKinds || len(words) != 2*len(examples) {
+		t.Errorf("%d kinds and %d examples are recorded, want %d and %d", len(kinds), len(words)/2, msgEnd-1-otherKinds, len(examples))
 	}
 }
 
-// fromRelease020 changes a MsgCount into the request of a broker that knows fewer counts.
-func fromRelease020(request *Message) *Message {
-	request.m = minCountFields
-	return request
-}
-
-// fieldsOf050 is the number of counts that release 0.5.0 knows.
-const fieldsOf050 = 40
-
-// fromRelease050 is like fromRelease020.
-func fromRelease050(request *Message) *Message {
-	request.m = fieldsOf050
+// knowing changes a MsgCount into the request of a broker that knows only n counts.
+func knowing(n uint64, request *Message) *Message {
+	request.m = n
 	return request
 }
 
 func TestBrokersExchangeTheCountsThatBothKnow(t *testing.T) {
+	const fieldsOf070 = 43
 	all := someCounts
 	all.Delayed, all.DueIn, all.Events = 14, 15, figures.Events{Deduplicated: 16, Retried: 17, ConsumerTimeouts: 18}
 	all.HeldKeys, all.OverDeliveryLimit = 19, 20
-	older := all
-	older.Removed = figures.Removed{figures.Acked: 12, figures.TakenWithoutAck: 9 + 13, figures.OverDeliveryLimit: 20, figures.Duplicate: 16}
-	all.GetsDeadLetters, all.DeadLettered, all.ExtraMemory = true, 21, 37
+	all.GetsDeadLetters, all.DeadLettered, all.ExtraMemory, all.GotNothing = true, 21, 37, 40
 	all.Removed, all.Discarded = figures.Removed{22, 23, 24, 25, 26, 27, 28, 29, 30, 31}, figures.Discarded{32, 33, 34, 35, 36}
-	withoutEmptyGets := all
-	all.GotNothing = 40
-	for known, want := range map[uint64]QueueCounts{
-		minCountFields: someCounts, fieldsWithoutReasons: older, fieldsOf050: withoutEmptyGets, countFields: all, countFields + 1: all,
-	} {
+	older := all
+	all.SkippedOffsets, all.Removed[figures.Damaged] = 41, 42
+	for known, want := range map[uint64]QueueCounts{fieldsOf070: older, countFields: all, countFields + 1: all} {
 		request, got := NewCountNow(2, 3), make([]QueueCounts, 2)
 		request.m = known
 		err := NewCountReply(request, func(entry.QueueID) QueueCounts { return all }, nil).Counts(got)
@@ -211,8 +196,6 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["reply-in-use"].Err() == ErrInUse), "true")
 	expect(fmt.Sprintln(examples["reply-dead-lettering"].Err() == ErrDeadLettering), "true")
 	expect(fmt.Sprintln(examples["attach"].Uncredited()), "9")
-	expect(fmt.Sprintln(examples["detach"].Detach()), "true false")
-	expect(fmt.Sprintln(examples["detach-clients"].Detach()), "false true")
 	expect(fmt.Sprintln(examples["get"].NoAck()), "true")
 	expect(fmt.Sprintln(examples["get-reply"].remaining()), "4")
 	expect(fmt.Sprintln(examples["delete-unused"].Delete()), "true false true")
@@ -222,7 +205,6 @@ func TestReadersReturnTheArgumentsOfConstructors(t *testing.T) {
 	expect(fmt.Sprintln(examples["has-member"].member()), "2")
 	expect(fmt.Sprintln(examples["has-member-reply"].hasMember()), "true")
 	expect(fmt.Sprintln(examples["needed-reply"].needed()), "[2 3]")
-	expect(fmt.Sprintln(examples["expiries-reply"].expiries(2)), "[0 3] [{0 0s} {0 0s}] <nil>")
 	expect(fmt.Sprintln(examples["count"].Queues(), examples["count"].IsCountNow()), "[2] false")
 	expect(fmt.Sprintln(examples["count-now"].Queues(), examples["count-now"].IsCountNow()), "[2 3] true")
 	expect(fmt.Sprintln(hasSomeCounts(examples["count-reply"])), "true")
@@ -252,11 +234,19 @@ func TestEachCountKeepsItsReleasedPlace(t *testing.T) {
 		Fates:   figures.Fates{DeadLettered: 21, Discarded: figures.Discarded{32, 33, 34, 35, 36}},
 	}
 	reply := NewReply(nil)
-	for place := range uint64(fieldsOf050) {
+	for place := range uint64(40) {
 		reply.numbers = append(reply.numbers, place)
 	}
 	var got [1]QueueCounts
 	if err := reply.Counts(got[:]); err != nil || got[0] != want {
 		t.Errorf("the places are %+v (error: %v), want %+v", got[0], err, want)
+	}
+}
+
+func TestALeaderRefusesToCarryForRelease070(t *testing.T) {
+	for _, request := range []*Message{examples["expiries"], {Kind: MsgTime, Queue: 2}} {
+		if NewTimeReply(request, 5).Err() == nil {
+			t.Errorf("the request %+v succeeds, want an error: its sender would take the reply for an empty list", request)
+		}
 	}
 }

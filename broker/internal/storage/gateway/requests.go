@@ -27,7 +27,7 @@ func (r Requests) Count(ctx context.Context, q entry.QueueID) (QueueCounts, erro
 	return r.CountAs(ctx, q, Strict)
 }
 
-// CountAs is like Count, but the Reading may let the leader skip some waits, or count only the consumers of clients.
+// CountAs is like Count, but the Reading may let the leader skip some waits.
 func (r Requests) CountAs(ctx context.Context, q entry.QueueID, reading Reading) (QueueCounts, error) {
 	var counts [1]QueueCounts
 	m, err := r.leader.callAndWait(ctx, NewCountAs(q, reading))
@@ -108,4 +108,10 @@ func (r Requests) Delete(ctx context.Context, q entry.QueueID, ifUnused, ifEmpty
 		return 0, nil
 	}
 	return m.removed(), err
+}
+
+// AwaitDeadLetters waits until a queue's currently pending dead letters are published.
+func (r Requests) AwaitDeadLetters(ctx context.Context, q entry.QueueID) error {
+	_, err := r.leader.callAndWait(ctx, NewAwaitDeadLetters(q))
+	return err
 }

@@ -73,7 +73,7 @@ func (m *Message) streamInfo() queue.StreamInfo {
 }
 
 // NewStreamSearch returns a MsgStream that asks for the first chunk that is not older than the given time, in Unix
-// milliseconds. Release 0.4.0 ignores the time, and answers with NewStreamReply.
+// milliseconds.
 func NewStreamSearch(q entry.QueueID, since int64) *Message {
 	return &Message{Kind: MsgStream, Queue: q, n: 1 << searchFlag, m: uint64(since)}
 }
@@ -93,15 +93,7 @@ func NewSearchReply(offset uint64, chunkTime int64) *Message {
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (c *Client) SearchStream(ctx context.Context, q entry.QueueID, since int64) (offset uint64, chunkTime int64, err error) {
 	m, err := c.Here.leader.callAndWait(ctx, NewStreamSearch(q, since))
-	if m.flag(searchReplyFlag) { // After an error, m is an empty message, so it has no flag.
-		return m.m, int64(m.seq), nil
-	}
-	// A leader of release 0.4.0 has only described the stream. If all chunks are too old, start at the stream's end.
-	// Otherwise let the query search by time alone.
-	if info := m.streamInfo(); since > info.Newest {
-		return info.Next, 0, err
-	}
-	return 0, since, err
+	return m.m, int64(m.seq), err // After an error, m is an empty message.
 }
 
 // NewStreamAcks returns a MsgCredit that reports n acks of a stream's consumer, in the field m. See CountStreamAcks.

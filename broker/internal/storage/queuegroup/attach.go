@@ -15,24 +15,21 @@ import (
 //	state      in the dispatcher   the record stays until
 //	attached   yes                 the consumer is detached
 //	detached   no                  it has no unwritten message left
-//	expelled   no                  the same, and its connection has detached it too
 //
-// The record also goes when its channel closes, or when its queue is deleted under an attached consumer. A consumer
-// is expelled if a relocation of its queue has detached it. A message is unwritten if it was delivered with no-ack,
-// but the gateway has not yet reported its write to the client's socket. The leader needs that set to requeue the
-// messages that are never written.
+// The record also goes when its channel closes, or when its queue is deleted under an attached consumer. A message is
+// unwritten if it was delivered with no-ack, but the gateway has not yet reported its write to the client's socket. The
+// leader needs that set to requeue the messages that are never written.
 
 // attachments owns the start and the end of each consumer. It keeps the dispatcher and the index of consumers in step.
 type attachments struct {
-	replica     *replica.Replica
-	recorder    *counting.Recorder
-	consumers   *consumers
-	ttl         *queueTimers // the timers for x-expires
-	early       *earlyEntries
-	requeues    *requeues
-	relocations *relocations
-	autoDelete  *autoDelete
-	claims      *claims
+	replica    *replica.Replica
+	recorder   *counting.Recorder
+	consumers  *consumers
+	ttl        *queueTimers // the timers for x-expires
+	early      *earlyEntries
+	requeues   *requeues
+	autoDelete *autoDelete
+	claims     *claims
 }
 
 // attachOrResume attaches the consumer of a MsgAttach. If the session is resuming, and this leader knew the consumer's
@@ -138,7 +135,6 @@ func (a *attachments) detach(id queue.ConsumerID, how parting, done func()) {
 	case c == nil:
 		done()
 	case c.detached:
-		c.expelled = false // If the consumer was expelled, its record has waited for this call.
 		a.consumers.forget(c)
 		done()
 	default:

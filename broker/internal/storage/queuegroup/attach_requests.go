@@ -19,7 +19,6 @@ type attachRequests struct {
 	consumers   *consumers
 	ttl         *queueTimers // the timers for x-expires
 	sessions    *sessionLog
-	relocations *relocations
 	deliveries  *deliveries
 	deletions   *Deletions
 	claims      *claims
@@ -36,8 +35,6 @@ func (ar *attachRequests) serveAttach(s *sessionChannels, m *gateway.Message, re
 	switch {
 	case m.Call == 0:
 		ar.reattach(s, m, reply)
-	case ar.mayOvertakePredecessor(&m.Consumer):
-		ar.relocations.afterArrival(q, s.gateway.IfServed(attachIfOpen)) // After a resume, the gateway repeats the call.
 	case ar.consumers.byID[m.Consumer.ID] != nil: // The call is a repetition.
 		ar.attachNew(s, m, reply)
 	default:
@@ -50,23 +47,16 @@ func (ar *attachRequests) serveAttach(s *sessionChannels, m *gateway.Message, re
 	}
 }
 
-// mayOvertakePredecessor reports whether a new consumer asks for exclusive use of a queue that is being relocated to
-// this group. Another consumer may have had that use in the former group, and may be about to attach here.
-func (ar *attachRequests) mayOvertakePredecessor(spec *queue.Consumer) bool {
-	followsQueue := spec.Precedence != 0 // Such a consumer brings its rank from the former group.
-	return spec.Exclusive && !followsQueue && ar.relocations.isArriving(spec.Queue)
-}
-
 // attachNew attaches a new consumer, and replies. A failure may rest on stale state, so the consumer then gets a
 // second attempt, whose result is final.
 func (ar *attachRequests) attachNew(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from := s.gateway
-	if err := ar.attachments.attachOrFollow(s, m); err == nil {
+	if err := ar.attachments.attachOrResume(s, m); err == nil {
 		reply(ar.deliveries.attachReply(m.Consumer.ID, nil))
 		return
 	}
 	secondAttempt := s.ifOpen(m.Consumer.Channel, func() {
-		err := ar.attachments.attachOrFollow(s, m)
+		err := ar.attachments.attachOrResume(s, m)
 		reply(ar.deliveries.attachReply(m.Consumer.ID, err))
 	})
 	ar.deletions.onceCertain(from, m.Consumer.Queue, secondAttempt)
@@ -76,7 +66,7 @@ func (ar *attachRequests) attachNew(s *sessionChannels, m *gateway.Message, repl
 // failure cancels it.
 func (ar *attachRequests) reattach(s *sessionChannels, m *gateway.Message, reply func(*gateway.Message)) {
 	from, spec := s.gateway, &m.Consumer
-	err := ar.attachments.attachOrFollow(s, m)
+	err := ar.attachments.attachOrResume(s, m)
 	if err == nil {
 		reply(ar.deliveries.attachReply(spec.ID, nil))
 		return
@@ -97,16 +87,13 @@ func (ar *attachRequests) reattach(s *sessionChannels, m *gateway.Message, reply
 	}
 }
 
-// serveDetach stops the deliveries to one consumer, or to all clients' consumers of a queue that is being relocated.
+// serveDetach stops the deliveries to a consumer.
 func (ar *attachRequests) serveDetach(from *gateway.Session, m *gateway.Message, done func()) {
 	// The consumer's last acks may linger, waiting for more ops to share their entry. Propose them now.
 	ar.replica.Loop.Flush()
 	id := m.Consumer.ID
 	c := ar.consumers.byID[id]
-	switch followsQueue, allClients := m.Detach(); {
-	case allClients:
-		ar.attachments.expel(m.Consumer.Queue)
-		done()
+	switch {
 	case m.IsTimeOut():
 		// The consumer has not acked in time. Its broker requeues its messages, and then sends an ordinary MsgDetach.
 		ar.replica.Dispatcher.Pause(id)
@@ -117,10 +104,6 @@ func (ar *attachRequests) serveDetach(from *gateway.Session, m *gateway.Message,
 		ar.sessions.afterReports(from.IfServed(func() { ar.serveDetach(from, m, done) }))
 	case c == nil:
 		done()
-	case followsQueue:
-		// The consumer goes on in another group, so auto-delete must not count it as cancelled.
-		ar.relocations.noteDeparture(c.Queue)
-		ar.attachments.detach(id, notByClient, done)
 	default:
 		ar.attachments.detach(id, byClient, done)
 	}

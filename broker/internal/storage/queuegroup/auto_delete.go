@@ -73,28 +73,26 @@ func partingOf(m *gateway.Message) parting {
 //  3. deleteUnconsumed proposes the deletion once the timer is due, and mayEnd allows it.
 //  4. When the group has deleted the queue, Metadata.AutoDeleted removes it from the topology.
 type autoDelete struct {
-	replica     *replica.Replica
-	recorder    *counting.Recorder
-	deaths      *deaths.Tracker
-	consumers   *consumers
-	ttl         *queueTimers // the timers for x-expires
-	sessions    *sessionLog
-	absence     *absence
-	requeues    *requeues
-	relocations *relocations
-	deletions   *Deletions
-	metadata    Metadata
+	replica   *replica.Replica
+	recorder  *counting.Recorder
+	deaths    *deaths.Tracker
+	consumers *consumers
+	ttl       *queueTimers // the timers for x-expires
+	sessions  *sessionLog
+	absence   *absence
+	requeues  *requeues
+	deletions *Deletions
+	metadata  Metadata
 
 	unconsumed queueTimers            // the timers of stored auto-delete queues without consumers
 	outlasted  map[entry.QueueID]bool // queues in memory that an ordinary consumer has left to others
 }
 
 // noteConsumer stops an auto-delete queue's wait for a consumer. It is also called for each consumer that a resuming
-// gateway reports, whether the leader has kept that consumer or not. It ignores a carrier, the consumer that takes a
-// relocated queue's messages to their new group.
+// gateway reports, whether the leader has kept that consumer or not.
 func (a *autoDelete) noteConsumer(c *consumer) {
 	info, _ := a.replica.State.Queue(c.Queue)
-	if !info.Settings.AutoDelete || c.isCarrier() {
+	if !info.Settings.AutoDelete {
 		return
 	}
 	a.unconsumed.forget(c.Queue)
@@ -110,13 +108,13 @@ func (a *autoDelete) noteConsumer(c *consumer) {
 
 // knowsAllConsumers reports whether a queue can have no consumers other than those that this leader knows.
 func (a *autoDelete) knowsAllConsumers(q entry.QueueID) bool {
-	return a.sessions.isRecovered() && a.relocations.isAtRest(q) && !a.absence.missesConsumer(q)
+	return a.sessions.isRecovered() && a.replica.IsAtRest(q) && !a.absence.missesConsumer(q)
 }
 
 // hasLeft reports whether a consumer has ended by its client's choice, and nobody is expected to come back.
 func (a *autoDelete) hasLeft(c *consumer, how parting) bool {
 	// A shovel or a federation link replaces its consumer when it changes its broker.
-	isOfClient := (!c.OfLink || c.IsVisitor) && !c.isCarrier()
+	isOfClient := !c.OfLink || c.IsVisitor
 	// noteConsumer and expectReconnects set graceEnd.
 	return how == byClient && isOfClient && a.replica.Time() >= c.graceEnd
 }
@@ -218,7 +216,7 @@ func (a *autoDelete) mayEnd(id entry.QueueID) bool {
 	if !a.deletions.isThereToStay(id) || a.requeues.isPending(id) || a.deaths.HasJobs(id) {
 		return false
 	}
-	return a.relocations.isAtRest(id)
+	return a.replica.IsAtRest(id)
 }
 
 // consumerGone records that a queue lost a consumer. If that deletes the queue at once, the callback waits for the

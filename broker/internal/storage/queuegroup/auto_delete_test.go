@@ -80,7 +80,6 @@ func TestAnAutoDeleteQueueEndsWhenItsLastConsumerLeaves(t *testing.T) {
 func TestAnAutoDeleteQueueStaysUntilItHasHadAConsumer(t *testing.T) {
 	u, b1, _ := newAutoDeleteTest(t)
 	b1.ask()
-	b1.consume(1, func(c *queue.Consumer) { c.Priority = gateway.RelocationPriority })
 	u.run()
 	b1.CloseChannel(b1.holder, func() {})
 	u.expectAfter(time.Hour, true)
@@ -104,8 +103,7 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerGoesWithItsBroker(t *testing.T) {
 			p.returns()
 			p.CloseChannel(p.holder, func() {})
 		},
-		"the consumer follows the queue": func(_ *leaderUnderTest, p *peerUnderTest) { p.leave(2) },
-		"the leader fails too":           func(u *leaderUnderTest, _ *peerUnderTest) { u.leadsAnew() },
+		"the leader fails too": func(u *leaderUnderTest, _ *peerUnderTest) { u.leadsAnew() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, _, b2 := newAutoDeleteTest(t)
@@ -185,7 +183,7 @@ func TestAnAutoDeleteQueueWaitsIfItsConsumerLeavesDuringARelocation(t *testing.T
 		q := u.broker.topology.QueueByID(linkQueue)
 		q.Group, q.Next, q.Former = home.Group, home.Next, home.Former
 	}
-	setHome(topology.Home{Group: 1, Former: 2})
+	setHome(topology.Home{Group: 1, Next: 2})
 	b1.Detach(1, func() {})
 	u.run()
 	setHome(topology.Home{Group: 1})
@@ -215,7 +213,7 @@ func TestANewConsumerEndsTheWaitOfAnAutoDeleteQueue(t *testing.T) {
 func TestAnAutoDeleteQueueDoesNotEndDuringAHold(t *testing.T) {
 	u, b1, _ := newAutoDeleteTest(t)
 	b1.consume(1)
-	b1.submit(queue.AppendSeal(nil, linkQueue, 5))
+	b1.submit(queue.AppendFreeze(nil, linkQueue, 5))
 	b1.Detach(1, func() {})
 	u.expectAfter(time.Hour, true)
 	b1.submit(queue.AppendUnseal(nil, linkQueue, 6))
@@ -238,12 +236,14 @@ func TestThePastConsumerOutlastsAPolicyACheckpointAndARelocation(t *testing.T) {
 	u, b1, _ := newAutoDeleteTest(t)
 	b1.consume(1)
 	u.run()
-	b1.submit(queue.AppendSeal(queue.AppendConfigure(nil, linkQueue, queue.Settings{LimitsLength: true, MaxLength: 9}), linkQueue, 5))
+	b1.submit(queue.AppendSettle(nil, linkQueue, []entry.Range{{First: 1, Last: 3}})) // No content must be copied then.
+	b1.submit(queue.AppendFreeze(queue.AppendConfigure(nil, linkQueue, queue.Settings{LimitsLength: true, MaxLength: 9}), linkQueue, 5))
 	var checkpoint bytes.Buffer
 	testsupport.Must(t, u.Replica.State.Snapshot().Checkpoint(&checkpoint))
 	restored, err := queue.Restore(&checkpoint)
 	testsupport.Must(t, err)
-	ops, _ := restored.AppendTakeOver(nil, linkQueue, 5)
+	moving, _ := queue.MovingOf(queue.NewDispatcher(restored), linkQueue)
+	ops := moving.AppendHandOver(nil, 4, 1)
 	next := queue.NewMachine()
 	testsupport.Must(t, next.Apply(1, queue.AppendSubmission(queue.AppendBatch(nil, 1), entry.SessionID(0), 0, ops), new(queue.Effects)))
 	if info, _ := next.Queue(linkQueue); !info.Settings.HadConsumer || info.Settings.MaxLength != 9 {

@@ -14,12 +14,11 @@ const noConsumer queue.ConsumerID = 0
 // claims owns the decisions about claims. In a claim, a resuming gateway reports the unacked messages that one of its
 // channels holds. The leader refuses the claim to a message that the channel has lost meanwhile.
 type claims struct {
-	replica     *replica.Replica
-	deaths      *deaths.Tracker
-	consumers   *consumers
-	sessions    *sessionLog
-	absence     *absence
-	relocations *relocations
+	replica   *replica.Replica
+	deaths    *deaths.Tracker
+	consumers *consumers
+	sessions  *sessionLog
+	absence   *absence
 }
 
 // restoreUnacked assigns to a channel the messages that it claims. The receiver is the consumer that got them, or
@@ -45,11 +44,10 @@ func (cs *claims) restoreUnacked(
 	return lost
 }
 
-// mustRefuseAll reports whether a leader may have requeued the session's messages, and the queue is served elsewhere
-// now. A queue that has departed for another group may already have copied the messages there. And if another channel
-// has the queue's single active consumer, that channel alone may hold messages.
+// mustRefuseAll reports whether a leader may have requeued the session's messages, and another channel has the queue's
+// single active consumer now. That channel alone may hold messages.
 func (cs *claims) mustRefuseAll(s *sessionChannels, channel queue.ChannelID, q entry.QueueID) bool {
-	servedElsewhere := cs.relocations.hasDeparted(q) || cs.replica.Dispatcher.ActiveElsewhere(q, channel)
+	servedElsewhere := cs.replica.Dispatcher.ActiveElsewhere(q, channel)
 	return servedElsewhere && (cs.sessions.MayBeReassigned(s.gateway.ID()) || cs.absence.lacksReport(q))
 }
 

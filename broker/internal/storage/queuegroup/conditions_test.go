@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/brokertest/oldmove"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -23,7 +23,7 @@ func (p *peerUnderTest) expectDeletion(c conditions, want error) {
 // Regression: a request that came late took the messages that the new group had yet to get.
 func TestASealedQueueRefusesEachCondition(t *testing.T) {
 	_, b1, _ := newLeaderWithTwoPeers(t)
-	b1.submit(queue.AppendSeal(nil, linkQueue, 5))
+	b1.submit(oldmove.AppendSeal(nil, linkQueue, 5))
 	b1.expectDeletion(conditions{ifUnused: true}, gateway.ErrInUse)
 	b1.expectDeletion(conditions{ifEmpty: true}, gateway.ErrNotEmpty)
 	b1.submit(queue.AppendUnseal(nil, linkQueue, 6))
@@ -73,53 +73,6 @@ func TestIfUnusedSucceedsOnceABrokerIsBackWithoutItsConsumer(t *testing.T) {
 	b2.CloseChannel(b2.holder, func() {})
 	b2.returns()
 	b1.expectDeletion(conditions{ifUnused: true}, nil)
-}
-
-// asksForClients returns the list that collects the replies.
-func (p *peerUnderTest) asksForClients() *[]int {
-	answers := new([]int)
-	p.Client.Call(gateway.NewCountAs(linkQueue, gateway.OfClients), func(m *gateway.Message) {
-		var counts [1]gateway.QueueCounts
-		testsupport.Must(p.leader.t, m.Counts(counts[:]))
-		*answers = append(*answers, counts[0].Consumers)
-	})
-	p.leader.run()
-	return answers
-}
-
-func TestAFormerGroupCountsOnlyTheConsumersOfClients(t *testing.T) {
-	u, b1, b2 := newLeaderWithTwoPeers(t)
-	expect := func(when string, want int) {
-		t.Helper()
-		if got := *b1.asksForClients(); !slices.Equal(got, []int{want}) {
-			t.Errorf("%s, the count of clients is %v, want %d", when, got, want)
-		}
-	}
-	b2.consume(2)
-	u.run()
-	expect("before the carrier has come", 1)
-	b1.Client.Call(gateway.NewDetachClients(linkQueue), func(*gateway.Message) {})
-	b1.consume(1, func(c *queue.Consumer) { c.Priority = gateway.RelocationPriority })
-	expect("while the consumer is expelled", 1)
-	u.forget(b2, func() {})
-	expect("while its broker is absent", 1)
-	u.expectAfter(absenceGrace, true)
-	expect("with only the carrier", 0)
-}
-
-func TestANewLeaderCountsClientsAfterTheirBrokersHaveReported(t *testing.T) {
-	u, b1, b2 := newLeaderWithTwoPeers(t)
-	u.setConsensus(&laterConsensus{Consensus: u.consensus, term: 1})
-	b2.consume(2)
-	u.run()
-	u.leadsAnew("b1", "b2")
-	b1.SetLeader("leader", 2)
-	answers := b1.asksForClients()
-	b2.SetLeader("leader", 2)
-	u.run()
-	if !slices.Equal(*answers, []int{1}) {
-		t.Errorf("the count of clients is %v, want 1", *answers)
-	}
 }
 
 // Regression: the time counted only for a consumer that the same leader had given up.

@@ -51,13 +51,11 @@ type consumer struct {
 	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
-	// A detached consumer gets no deliveries. A consumer is "expelled" if the leader detached it
-	// because its queue is moving to another group (see expel.go). The record of a detached consumer
-	// is kept while some of its messages are not yet written to the socket. The record of an expelled
-	// consumer is also kept until the client's connection detaches the consumer.
-	detached, expelled bool
-	ofStream           bool          // it reads a stream, so its own broker delivers: see streams.go
-	turn               *gateway.Turn // nil unless it competes to be a stream's single active consumer
+	// A detached consumer gets no deliveries. Its record is kept while some of its messages are not yet written to the
+	// socket.
+	detached bool
+	ofStream bool          // it reads a stream, so its own broker delivers: see streams.go
+	turn     *gateway.Turn // nil unless it competes to be a stream's single active consumer
 	// Each turn has a number, its epoch. The leader first commits the epoch, and then tells the consumer to start.
 	// The field granted holds the epoch between those two steps, and is 0 otherwise: see turns.go.
 	granted uint64
@@ -126,16 +124,9 @@ func (s *consumers) removeChannel(channel queue.ChannelID) []*consumer {
 	return list
 }
 
-// forget removes a detached consumer, unless the consumer is expelled or some of its messages are not
-// yet written to the socket.
+// forget removes a detached consumer, unless some of its messages are not yet written to the socket.
 func (s *consumers) forget(c *consumer) {
-	if c.detached && !c.expelled && c.unwritten.Empty() {
+	if c.detached && c.unwritten.Empty() {
 		s.remove(c)
 	}
-}
-
-// isActiveClient reports whether a client still counts on the consumer. That includes an expelled consumer, which
-// will attach to its queue's new group. It excludes a carrier, the consumer with which a relocation reads the queue.
-func (c *consumer) isActiveClient() bool {
-	return !c.isCarrier() && (!c.detached || c.expelled)
 }

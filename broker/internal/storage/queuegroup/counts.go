@@ -15,10 +15,9 @@ import (
 
 // Counts owns the figures that a group shows about its queues. It collects them from the state and from the other parts.
 type Counts struct {
-	replica     *replica.Replica
-	recorder    *counting.Recorder
-	deaths      *deaths.Tracker
-	relocations *relocations
+	replica  *replica.Replica
+	recorder *counting.Recorder
+	deaths   *deaths.Tracker
 }
 
 // Count returns the counts of a queue. A mirror doesn't know which messages are unacked, so it
@@ -48,8 +47,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	}
 	c.Ready = cs.replica.Dispatcher.Ready(q) + stream.Messages()
 	c.Unacked = cs.replica.Dispatcher.Unacked(q)
-	// An "expelled" consumer was detached by a relocation, and has yet to follow the queue. It still counts.
-	c.Consumers = cs.replica.Dispatcher.Consumers(q) + cs.relocations.countExpelled(q)
+	c.Consumers = cs.replica.Dispatcher.Consumers(q)
 	// HeldKeys counts the keys that consumers hold in a queue that is ordered by key. WaitsFor names the resource,
 	// such as memory, that the queue's dead letters wait for.
 	c.HeldKeys, c.WaitsFor = cs.replica.Dispatcher.HeldKeys(q), cs.deaths.Lacks(q)

@@ -21,19 +21,17 @@ import (
 // In two cases the leader can't know whether the condition holds, so it refuses the deletion:
 //
 //   - A paused or partitioned broker may still have a consumer: see absent.go.
-//   - A sealed queue is being relocated, and may have consumers and messages in its new group. The client's broker
-//     notices the relocation and tries again, this time checking the condition in both groups.
+//   - A sealed queue is moving, and may have consumers and messages in its new group.
 
 // Deletions owns the pending deletions of queues, and the requests that wait for their results.
 type Deletions struct {
-	replica     *replica.Replica
-	deaths      *deaths.Tracker
-	ttl         *queueTimers // the timers for x-expires
-	absence     *absence
-	relocations *relocations
-	deliveries  *deliveries
-	metadata    Metadata
-	onLost      func([]*topology.Queue) // may be nil
+	replica    *replica.Replica
+	deaths     *deaths.Tracker
+	ttl        *queueTimers // the timers for x-expires
+	absence    *absence
+	deliveries *deliveries
+	metadata   Metadata
+	onLost     func([]*topology.Queue) // may be nil
 
 	// pending maps each queue with a pending deletion to the callbacks that wait for the result.
 	pending map[entry.QueueID][]func()
@@ -57,7 +55,7 @@ func (d *Deletions) refusalOf(m *gateway.Message) error {
 	q := m.Queue
 	ifUnused, ifEmpty, deadLettered := m.Delete()
 	_, there := d.replica.State.Queue(q)
-	sealed := d.relocations.isSealed(q)
+	sealed := d.replica.IsSealed(q)
 	// These are the two cases at the top of this file, in which the leader can't see all consumers.
 	mayBeUsed := sealed || (there && d.absence.missesConsumer(q))
 	switch {

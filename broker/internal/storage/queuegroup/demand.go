@@ -27,8 +27,7 @@ type demandCall struct {
 
 // demand owns the calls in which federation links wait for a queue's demand to change.
 type demand struct {
-	replica     *replica.Replica
-	relocations *relocations
+	replica *replica.Replica
 
 	calls []demandCall
 }
@@ -53,7 +52,7 @@ func (d *demand) answerCalls() {
 		if !c.from.Served() { // The gateway asks again when it resumes.
 			return true
 		}
-		if _, there := d.replica.State.Queue(c.call.Queue); !there || d.relocations.hasDeparted(c.call.Queue) {
+		if _, there := d.replica.State.Queue(c.call.Queue); !there {
 			c.from.Reply(c.call, gateway.NewReply(queue.ErrNoQueue))
 			return true
 		}

@@ -9,13 +9,12 @@ import (
 
 // deliveries owns the deliveries of the current round, until they are sent to their gateways.
 type deliveries struct {
-	replica     *replica.Replica
-	deaths      *deaths.Tracker
-	consumers   *consumers
-	requeues    *requeues
-	relocations *relocations
-	server      *gateway.Server
-	cluster     Cluster // nil for an in-memory group
+	replica   *replica.Replica
+	deaths    *deaths.Tracker
+	consumers *consumers
+	requeues  *requeues
+	server    *gateway.Server
+	cluster   Cluster // nil for an in-memory group
 
 	// receivers lists the sessions with deliveries to send at the end of the round.
 	receivers []*sessionChannels
@@ -46,7 +45,7 @@ func (ds *deliveries) activate(id queue.ConsumerID) {
 		ds.replica.ProposeOwn()
 	}
 	ds.requeues.pauseUntilApplied(id)
-	if ds.relocations.isLeaving(ds.consumers.byID[id]) {
+	if ds.replica.IsElsewhere(ds.consumers.byID[id].Queue) {
 		// The queue is being relocated, and this consumer is about to attach in the new group. Another consumer may
 		// be active there already. So this one stays paused, and is not told that it is active.
 		ds.replica.Dispatcher.Pause(id)

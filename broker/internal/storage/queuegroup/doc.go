@@ -28,7 +28,7 @@
 // parameter fx holds the effects of one applied entry, such as the queues that it has created.
 //
 //	a gateway asks to attach or detach a consumer            attachRequests   attach_requests.go
-//	a consumer is attached, detached or expelled             attachments      attach.go, expel.go
+//	a consumer is attached or detached                       attachments      attach.go
 //	a consumer is given the next message                     deliveries       dispatch.go, reclaim.go
 //	a client takes one message (basic.get)                   gets             get.go
 //	a delivery is acked or nacked                            settlements      settle.go
@@ -48,7 +48,6 @@
 //	a queue is deleted because it is unused (x-expires)      queueExpiry      queue_ttl.go
 //	an auto-delete queue loses its last consumer             autoDelete       auto_delete.go
 //	a queue moves to or from another group                   Moves            moves.go
-//	a relocation from below format level 7 ends              relocations      relocation*.go, expel.go
 //	a policy changes a queue's settings                      Policies         policies.go
 //	a delayed message becomes ready                          Delays           delays.go
 //	a stream's files are written, synced and trimmed         streams          streams.go

@@ -10,14 +10,13 @@ import (
 
 // gets owns the requests for a single message (basic.get).
 type gets struct {
-	replica     *replica.Replica
-	recorder    *counting.Recorder
-	ttl         *queueTimers // the timers for x-expires
-	requeues    *requeues
-	relocations *relocations
-	deliveries  *deliveries
-	questions   *questions
-	server      *gateway.Server
+	replica    *replica.Replica
+	recorder   *counting.Recorder
+	ttl        *queueTimers // the timers for x-expires
+	requeues   *requeues
+	deliveries *deliveries
+	questions  *questions
+	server     *gateway.Server
 }
 
 // get takes one message for a channel (basic.get).
@@ -64,13 +63,11 @@ func (r *getRequest) try() {
 	switch {
 	case found:
 		r.deliver(d, remaining)
-	case remaining > 0 && !r.relocations.isArriving(q):
+	case remaining > 0 && !r.replica.IsArriving(q):
 		// Messages are ready, but the next one is above the high-water mark. In a queue that is still arriving, they
 		// may instead be waiting for older ones from the former group. A higher mark would not help then.
 		r.raiseHighWaterMarks()
 		r.replica.Loop.After(r.try)
-	case r.relocations.getAwaitsArrival(q):
-		r.relocations.afterArrival(q, r.try)
 	case !r.isConfirmed:
 		// The queue looks empty, but an earlier publish may not be applied yet, or another broker may lead by now.
 		r.questions.afterRead(r.from, r.message, r.tryConfirmed)

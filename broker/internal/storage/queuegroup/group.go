@@ -43,14 +43,13 @@ type Group struct {
 	memory     *memoryLimits
 
 	// These parts know the sessions and send them messages.
-	consumers   *consumers
-	ttl         *queueTimers // the timers for x-expires
-	sessions    *sessionLog
-	absence     *absence
-	early       *earlyEntries
-	requeues    *requeues
-	relocations *relocations
-	deliveries  *deliveries
+	consumers  *consumers
+	ttl        *queueTimers // the timers for x-expires
+	sessions   *sessionLog
+	absence    *absence
+	early      *earlyEntries
+	requeues   *requeues
+	deliveries *deliveries
 
 	// These parts delete queues.
 	expiry     *queueExpiry

@@ -26,7 +26,7 @@ func (g *Group) Release(from *gateway.Session) {
 	lost := make(map[entry.QueueID]bool)
 	for _, channel := range channelsOf(from).sorted() {
 		for _, c := range g.consumers.byChannel[channel] {
-			if c.isActiveClient() {
+			if !c.detached {
 				lost[c.Queue] = true
 				g.absence.miss(c.Queue)
 			}

@@ -181,3 +181,12 @@ func (ms *Moves) turnsAway(m *gateway.Message) bool {
 	}
 	return m.Call != 0 && ms.replica.State.IsFrozen(q)
 }
+
+// Leftovers returns queue.Moving.Leftovers, if the queue has the given epoch.
+func (ms *Moves) Leftovers(ctx context.Context, q entry.QueueID, epoch uint64, limit int) (list []queue.Leftover, err error) {
+	err = ms.inEpoch(ctx, q, epoch, func(moving queue.Moving, _ *queue.Info) error {
+		list = moving.Leftovers(ms.replica.Time(), limit)
+		return nil
+	})
+	return list, err
+}

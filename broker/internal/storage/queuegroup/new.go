@@ -61,12 +61,8 @@ func (g *Group) addDeliveryParts(c *Config) {
 	g.absence = &absence{replica: g.Replica, server: c.Server, metadata: c.Metadata, mayHaveClients: c.MayHaveClients}
 	g.early = &earlyEntries{replica: g.Replica, consumers: g.consumers, sessions: g.sessions, cluster: c.Cluster}
 	g.requeues = &requeues{replica: g.Replica, consumers: g.consumers}
-	g.relocations = &relocations{
-		replica: g.Replica, consumers: g.consumers,
-		departing: make(map[entry.QueueID]struct{}), onArrival: make(map[entry.QueueID][]func()),
-	}
 	g.deliveries = &deliveries{
-		replica: g.Replica, deaths: g.Deaths, consumers: g.consumers, requeues: g.requeues, relocations: g.relocations,
+		replica: g.Replica, deaths: g.Deaths, consumers: g.consumers, requeues: g.requeues,
 		server: c.Server, cluster: c.Cluster,
 	}
 }
@@ -74,16 +70,16 @@ func (g *Group) addDeliveryParts(c *Config) {
 // addDeletionParts creates the parts that delete queues.
 func (g *Group) addDeletionParts(c *Config) {
 	g.expiry = &queueExpiry{
-		replica: g.Replica, deaths: g.Deaths, ttl: g.ttl, absence: g.absence, relocations: g.relocations,
+		replica: g.Replica, deaths: g.Deaths, ttl: g.ttl, absence: g.absence,
 		metadata: c.Metadata,
 	}
 	g.Deletions = &Deletions{
-		replica: g.Replica, deaths: g.Deaths, ttl: g.ttl, absence: g.absence, relocations: g.relocations,
+		replica: g.Replica, deaths: g.Deaths, ttl: g.ttl, absence: g.absence,
 		deliveries: g.deliveries, metadata: c.Metadata, onLost: c.OnLost, pending: make(map[entry.QueueID][]func()),
 	}
 	g.autoDelete = &autoDelete{
 		replica: g.Replica, recorder: g.recorder, deaths: g.Deaths, consumers: g.consumers, ttl: g.ttl,
-		sessions: g.sessions, absence: g.absence, requeues: g.requeues, relocations: g.relocations,
+		sessions: g.sessions, absence: g.absence, requeues: g.requeues,
 		deletions: g.Deletions, metadata: c.Metadata,
 	}
 }
@@ -92,15 +88,14 @@ func (g *Group) addDeletionParts(c *Config) {
 func (g *Group) addRequestParts(c *Config) {
 	g.claims = &claims{
 		replica: g.Replica, deaths: g.Deaths, consumers: g.consumers, sessions: g.sessions, absence: g.absence,
-		relocations: g.relocations,
 	}
 	g.attachments = &attachments{
 		replica: g.Replica, recorder: g.recorder, consumers: g.consumers, ttl: g.ttl, early: g.early,
-		requeues: g.requeues, relocations: g.relocations, autoDelete: g.autoDelete, claims: g.claims,
+		requeues: g.requeues, autoDelete: g.autoDelete, claims: g.claims,
 	}
 	g.attachRequests = &attachRequests{
 		replica: g.Replica, recorder: g.recorder, consumers: g.consumers, ttl: g.ttl, sessions: g.sessions,
-		relocations: g.relocations, deliveries: g.deliveries, deletions: g.Deletions, claims: g.claims,
+		deliveries: g.deliveries, deletions: g.Deletions, claims: g.claims,
 		attachments: g.attachments,
 	}
 	g.turns = &turns{replica: g.Replica, consumers: g.consumers, cluster: c.Cluster, detach: g.attachments.detach}
@@ -115,18 +110,18 @@ func (g *Group) addRequestParts(c *Config) {
 		replica: g.Replica, recorder: g.recorder, consumers: g.consumers, requeues: g.requeues,
 		forecaster: g.forecaster,
 	}
-	g.Counts = &Counts{replica: g.Replica, recorder: g.recorder, deaths: g.Deaths, relocations: g.relocations}
+	g.Counts = &Counts{replica: g.Replica, recorder: g.recorder, deaths: g.Deaths}
 	g.questions = &questions{
-		replica: g.Replica, consumers: g.consumers, ttl: g.ttl, absence: g.absence, requeues: g.requeues,
-		relocations: g.relocations, deliveries: g.deliveries, deletions: g.Deletions, forecaster: g.forecaster,
-		counts: g.Counts, server: c.Server, node: c.Node,
+		replica: g.Replica, ttl: g.ttl, requeues: g.requeues,
+		deliveries: g.deliveries, deletions: g.Deletions, forecaster: g.forecaster,
+		counts: g.Counts, node: c.Node,
 	}
 	g.gets = &gets{
-		replica: g.Replica, recorder: g.recorder, ttl: g.ttl, requeues: g.requeues, relocations: g.relocations,
+		replica: g.Replica, recorder: g.recorder, ttl: g.ttl, requeues: g.requeues,
 		deliveries: g.deliveries, questions: g.questions, server: c.Server,
 	}
 	g.purges = &purges{replica: g.Replica, delays: g.Delays, server: c.Server}
-	g.demand = &demand{replica: g.Replica, relocations: g.relocations}
-	g.Operator = &Operator{replica: g.Replica, early: g.early, relocations: g.relocations, server: c.Server}
+	g.demand = &demand{replica: g.Replica}
+	g.Operator = &Operator{replica: g.Replica, early: g.early, server: c.Server}
 	g.Moves = &Moves{replica: g.Replica, deaths: g.Deaths, absence: g.absence, operator: g.Operator}
 }

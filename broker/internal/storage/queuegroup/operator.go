@@ -19,10 +19,9 @@ import (
 // raftgroup.ErrNotLeader (if another broker leads), gateway.ErrMoved (if the queue is leaving the group, or has left
 // it), raftgroup.ErrStopping or context.Cause(ctx).
 type Operator struct {
-	replica     *replica.Replica
-	early       *earlyEntries
-	relocations *relocations
-	server      *gateway.Server
+	replica *replica.Replica
+	early   *earlyEntries
+	server  *gateway.Server
 
 	leaving map[entry.QueueID]bool // the queues that are about to be handed over: see Moves.StopClaims
 	deposed base.Signal            // this broker has lost the lead, or the loop has ended
@@ -55,9 +54,6 @@ func (o *Operator) BrowseDelayed(ctx context.Context, q entry.QueueID, after ent
 	list []queue.Browsed, last entry.MessageID, err error,
 ) {
 	err = o.readQueue(ctx, q, func() error {
-		if o.relocations.carriesDelayed(q) {
-			return ErrInTransit
-		}
 		lag := o.replica.Clock.Date().Sub(time.Unix(0, o.replica.Time()))
 		last = o.replica.State.LastDelayed(q)
 		o.replica.State.BrowseDelayed(q, after+1, func(m queue.Browsed) bool {
@@ -173,7 +169,7 @@ func purgeOnly(ranges []entry.Range) (upto entry.MessageID, except []entry.Range
 
 // serves reports whether this group answers for a queue, or no group does.
 func (o *Operator) serves(q entry.QueueID) bool {
-	return !o.relocations.isSealed(q) && !o.relocations.isElsewhere(q)
+	return !o.replica.IsSealed(q) && !o.replica.IsElsewhere(q)
 }
 
 // readQueue is like read, but fails unless this group answers for the queue.

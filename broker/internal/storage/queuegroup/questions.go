@@ -17,18 +17,14 @@ import (
 // forecast (forecast.go) counts the pending publishes instead of waiting for them. A request's gateway.Reading says
 // which shortcuts its sender accepts.
 type questions struct {
-	replica     *replica.Replica
-	consumers   *consumers
-	ttl         *queueTimers // the timers for x-expires
-	absence     *absence
-	requeues    *requeues
-	relocations *relocations
-	deliveries  *deliveries
-	deletions   *Deletions
-	forecaster  *forecaster
-	counts      *Counts
-	server      *gateway.Server
-	node        *replicate.Node // nil for an in-memory group
+	replica    *replica.Replica
+	ttl        *queueTimers // the timers for x-expires
+	requeues   *requeues
+	deliveries *deliveries
+	deletions  *Deletions
+	forecaster *forecaster
+	counts     *Counts
+	node       *replicate.Node // nil for an in-memory group
 }
 
 // serveCount replies with the counts of queues. A monitoring request gets them at once. Any other request, such as a
@@ -40,7 +36,6 @@ type questions struct {
 //	Reading     leadership is confirmed by              pending publishes
 //	Forecast    a witness, the read lease, or a round   are counted if their effect is certain, or else awaited
 //	Leased      a witness, the read lease, or a round   are awaited
-//	OfClients   a round, after the recovery             are awaited
 //	Strict      a round                                 are awaited
 //
 // A queue may allow the forecast and the witness without the lease. A request whose shortcuts the queue forbids is served
@@ -72,11 +67,8 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 		qs.replica.Loop.After(from.IfServed(r.answerAfterCommits))
 	case m.Reading() == gateway.Leased && allowed.lease:
 		qs.replica.Loop.AfterLeasedRead(from.IfServed(r.answerAfterCommits))
-	case m.Reading() == gateway.OfClients:
-		// A new leader must first learn of the consumers.
-		qs.server.AfterRecovery(func() { r.answerStrictly(qs.countWithClients) })
 	default:
-		r.answerStrictly(qs.countWithinLimits)
+		r.answerStrictly()
 	}
 }
 
@@ -106,7 +98,7 @@ func (r *countRequest) answerAfterCommits() { r.answerAdding(0) }
 func (r *countRequest) answerAdding(coming uint64) {
 	q := r.message.Queue
 	if !r.deletions.isThereToStay(q) {
-		r.answerStrictly(r.countWithinLimits) // Only a strict answer may say that the queue is gone.
+		r.answerStrictly() // Only a strict answer may say that the queue is gone.
 		return
 	}
 	counts := r.countWithinLimits(q)
@@ -116,14 +108,14 @@ func (r *countRequest) answerAdding(coming uint64) {
 }
 
 // answerStrictly takes no shortcut.
-func (r *countRequest) answerStrictly(count func(entry.QueueID) gateway.QueueCounts) {
+func (r *countRequest) answerStrictly() {
 	q := r.message.Queue
 	r.deletions.onceCertain(r.from, q, func() {
 		var err error
 		if _, there := r.replica.State.Queue(q); !there {
 			err = queue.ErrNoQueue
 		}
-		r.reply(gateway.NewCountReply(r.message, count, err))
+		r.reply(gateway.NewCountReply(r.message, r.countWithinLimits, err))
 	})
 }
 
@@ -172,7 +164,7 @@ type shortcuts struct {
 //	is any other classic queue                     yes        yes       yes
 func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	info, _ := qs.replica.State.Queue(id)
-	if qs.relocations.isArriving(id) || !qs.deletions.isThereToStay(id) {
+	if qs.replica.IsArriving(id) || !qs.deletions.isThereToStay(id) {
 		return shortcuts{}
 	}
 	hasXExpires := info.Settings.UnusedFor != 0
@@ -182,7 +174,7 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 			return
 		}
 		isOnDisk := q.Group < entry.Volatile
-		allowed.forecast = isOnDisk && staysIn(q, qs.replica.ID)
+		allowed.forecast = isOnDisk && qs.replica.IsOnlyHome(q)
 		// A witness suits x-expires too: a later leader starts its timer after the question was asked.
 		allowed.witness = allowed.forecast
 		// The read lease can fail, as in a paused virtual machine, and a deposed leader then answers. A quorum queue
@@ -191,24 +183,6 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 		allowed.lease = allowed.forecast && q.Type != "quorum" && !hasXExpires
 	})
 	return allowed
-}
-
-// countWithClients answers gateway.OfClients. A broker asks that of a relocated queue's former group, to check the
-// conditions of a deletion. So the result counts only the consumers that forbid a deletion with if-unused: those of
-// clients, and not the one with which the relocation reads the queue. A consumer that may exist at an unreachable
-// broker counts too. It takes O(consumers) time.
-func (qs *questions) countWithClients(q entry.QueueID) gateway.QueueCounts {
-	counts := qs.countWithinLimits(q)
-	counts.Consumers = 0
-	for _, c := range qs.consumers.byID {
-		if c.Queue == q && c.isActiveClient() {
-			counts.Consumers++
-		}
-	}
-	if qs.absence.missesConsumer(q) {
-		counts.Consumers++
-	}
-	return counts
 }
 
 // serveBrowse answers a MsgBrowse with the places of a queue's last messages in the log. A recent-history exchange

@@ -16,12 +16,11 @@ import (
 // Consumers, basic.get, declares and delayed messages count as use. The other parts note each use in the timers. The
 // timers live in the leader's memory, and restart when the leader changes.
 type queueExpiry struct {
-	replica     *replica.Replica
-	deaths      *deaths.Tracker
-	ttl         *queueTimers // the timers for x-expires
-	absence     *absence
-	relocations *relocations
-	metadata    Metadata
+	replica  *replica.Replica
+	deaths   *deaths.Tracker
+	ttl      *queueTimers // the timers for x-expires
+	absence  *absence
+	metadata Metadata
 }
 
 // watchQueue starts a queue's timer, if the queue has x-expires.
@@ -74,7 +73,7 @@ func (e *queueExpiry) deleteUnused() {
 		case e.replica.Dispatcher.Consumers(q.id) > 0, e.hasDelayed(q.id), e.absence.lacksReport(q.id):
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(q.unusedFor))
-		case e.relocations.isMoving(q.id): // The other group may have consumers, so the time begins anew after the relocation.
+		case e.replica.IsMoving(q.id): // The other group may have consumers, so the time begins anew after the relocation.
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(raftgroup.TickInterval))
 		case e.deaths.HasJobs(q.id): // Dead-lettering must finish first.

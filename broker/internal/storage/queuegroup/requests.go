@@ -75,14 +75,10 @@ func (g *Group) Serve(from *gateway.Session, m *gateway.Message) {
 		g.Deaths.AfterJobs(m.Queue, from.IfServed(done))
 	case gateway.MsgDemand:
 		g.demand.await(from, m)
-	case gateway.MsgAdopt: // An older release begins a move.
-		reply(gateway.NewReply(errSealed))
 	case gateway.MsgBrowse:
 		g.server.AfterRecovery(func() { from.AfterReadIndex(func() { g.questions.serveBrowse(m, reply) }) })
-	case gateway.MsgExpiries:
-		reply(gateway.NewExpiriesReply(g.relocations.expiries(m.Queue, m.Ranges)))
-	case gateway.MsgDelayed:
-		reply(g.relocations.delayedReply(m))
+	case gateway.MsgTime, gateway.MsgExpiries:
+		reply(gateway.NewTimeReply(m, g.Replica.Time()))
 	case gateway.MsgReclaim:
 		g.deliveries.serveReclaim(from, m)
 	case gateway.MsgStream:

@@ -146,9 +146,6 @@ func (rs *resumptions) resumeChannels(channels []queue.ChannelID, reports channe
 func (rs *resumptions) removeCancelled(channel queue.ChannelID, r *resumingChannel) {
 	for _, c := range slices.Clone(rs.consumers.byChannel[channel]) {
 		_, reported := r.consumers[c.ID]
-		if !reported {
-			c.expelled = false // Its connection has detached it, so the record need not wait for that.
-		}
 		switch {
 		case c.detached:
 			rs.requeueLostNoAcks(c, r)

@@ -96,7 +96,6 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.measurer.Applied(fx)
 		g.forecaster.applied(fx.Results)
 		g.Moves.applied(fx)
-		g.relocations.applied(fx)
 	}
 	for i := range fx.Results {
 		r := &fx.Results[i]
@@ -162,7 +161,6 @@ func (g *Group) Follow() {
 	g.memory.follow()
 	g.measurer.Follow()
 	g.consumers.clear()
-	g.relocations.follow()
 	g.rejections.Follow()
 	g.closings.follow()
 	g.demand.follow()

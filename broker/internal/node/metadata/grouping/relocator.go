@@ -155,10 +155,3 @@ func (r *Relocator) KeepQueue(ctx context.Context, q *topology.Queue) error {
 	}
 	return err
 }
-
-// FinishRelocation ends a relocation from below topology.MoveLevel. It records that the queue's former group holds none
-// of the queue's messages, and will get no more of them.
-func (r *Relocator) FinishRelocation(ctx context.Context, q *topology.Queue) error {
-	_, err := r.step(ctx, holdOf(q), topology.Home{Group: q.Group})
-	return err
-}

@@ -72,7 +72,7 @@ func (d *Deleter) deleteQueue(ctx context.Context, q *topology.Queue, ifUnused, 
 
 // deleteFrom deletes a queue from its group.
 func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error) {
-	// An older release has left messages and consumers in two groups, and neither can check a condition alone.
+	// Some messages are still in another group: see package upgrade.
 	if q.Former != 0 && (ifUnused || ifEmpty) {
 		return 0, amqp.PreconditionFailed("queue '%s' in vhost '%s' is still moving to another group", q.Name, q.Vhost)
 	}

@@ -31,8 +31,8 @@ func (p *Policies) Apply(queues []*topology.Queue) {
 	p.storer.Note(queues)
 	byGroup := make(map[entry.GroupID][]*topology.Queue)
 	for _, q := range queues {
-		for _, id := range [...]entry.GroupID{q.Group, q.Next, q.Former} {
-			// An unused Next or Former is 0, which is also the id of the topology's group.
+		for _, id := range [...]entry.GroupID{q.Group, q.Next} {
+			// An unused Next is 0, which is also the id of the topology's group.
 			if id != entry.Topology {
 				byGroup[id] = append(byGroup[id], q)
 			}

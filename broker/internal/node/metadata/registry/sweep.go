@@ -66,7 +66,7 @@ func (r *Reconciler) TakeLead(g *queuegroup.Group) {
 		var all []*topology.Queue
 		r.topology.View(func(s *topology.State) {
 			for _, q := range s.Registry().All() {
-				if q.Has(g.ID()) { // g is the queue's present or former group.
+				if q.Group == g.ID() {
 					all = append(all, q)
 				}
 			}
