@@ -38,12 +38,12 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (o
 		b.bodies.Peers = simStaggered{b.bodies.Peers}
 	}
 	s.withFiles(func() (err error) {
-		if err = p.damageStreams(id, checkpoint.Streams()); err == nil {
+		if err = p.damageStreams(id, checkpoint.Streams().Segments()); err == nil {
 			config := streamfiles.Config{
 				Files: p.of.files, Data: simData, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 				Probe: b.bodies.ProbeReplicas,
 			}
-			opened, err = streamfiles.Open(config, checkpoint.Streams(), checkpoint.Applied())
+			opened, err = streamfiles.Open(config, checkpoint.Streams().Segments(), checkpoint.Applied())
 		}
 		return err
 	})

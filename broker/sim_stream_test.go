@@ -146,7 +146,7 @@ func (r *simStreams) committed(op *queue.Op, payload []byte) {
 // applied notes what retention has removed.
 func (r *simStreams) applied(state *queue.Machine) {
 	for i, stream := range r.streams {
-		info, _ := state.Stream(stream.id, "")
+		info, _ := state.Streams().Info(stream.id, "")
 		if stream.first = max(stream.first, info.First); i == 0 && stream.first > 0 {
 			r.s.fatalf("the stream without limits begins at offset %d", stream.first)
 		}

@@ -185,7 +185,7 @@ func (d diskReplicas) Open(id entry.GroupID) error {
 		Probe: b.bodies.ProbeReplicas, OnDamage: func() { b.counters.StreamDamage.Add(1) }, OpenFiles: b.streamFiles,
 		Replay: damage.ReplayStreams(d.log, id), MayMark: func() bool { return b.metadata.FormatLevel() >= topology.MendLevel },
 	}
-	lists := state.Streams()
+	lists := state.Streams().Segments()
 	if d.startsAlone(id) {
 		if err := damage.CheckStreams(d.log, config, lists); err != nil {
 			return err

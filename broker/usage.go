@@ -35,7 +35,7 @@ func (u *queueUsage) diskUses(ctx context.Context) (all []alarms.DiskUse) {
 		infos, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() []queue.Info {
 			infos := g.State().Infos()
 			for i := range infos {
-				if stream, is := g.State().Stream(infos[i].ID, ""); is {
+				if stream, is := g.State().Streams().Info(infos[i].ID, ""); is {
 					infos[i].Bytes = stream.Bytes
 				}
 			}
@@ -60,7 +60,7 @@ func (u *queueUsage) streamBytes(ctx context.Context, id entry.GroupID) int64 {
 	}
 	bytes, _ := raftgroup.AskReadOnly(ctx, g.Loop(), func() (bytes uint64) {
 		for q := range g.State().UnsortedQueues() {
-			stream, _ := g.State().Stream(q, "")
+			stream, _ := g.State().Streams().Info(q, "")
 			bytes += stream.Bytes
 		}
 		return bytes

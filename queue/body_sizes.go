@@ -132,7 +132,7 @@ func (u *Unmeasured) Next(m *Machine) (list []Message, more bool) {
 		m.Each(q.id, u.from, look)
 		return list, looked > 0
 	}
-	m.EachDelayed(q.id, u.from, func(d DelayedMessage) bool { return look(d.Message) })
+	m.eachDelayed(q.id, u.from, func(d DelayedMessage) bool { return look(d.Message) })
 	if looked == 0 {
 		u.isAtReady, u.from = true, 0
 	}

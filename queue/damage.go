@@ -56,7 +56,7 @@ func applyDiscard(m *Machine, index uint64, fx *Effects) {
 		q := m.queues.find(h.Queue)
 		for _, r := range h.IDs {
 			fx.Losses.damaged(q, r)
-			m.remove(q, uint64(r.First), uint64(r.Last), fx)
+			m.deleter.remove(q, uint64(r.First), uint64(r.Last), fx)
 			// The dispatcher learns of it as of a purge that spares all lower ids.
 			fx.Purged = append(fx.Purged, Purged{q.id, r.Last, fx.keep([]entry.Range{{Last: r.First - 1}})})
 		}

@@ -32,32 +32,32 @@ func AppendDeadLetter(dst []byte, of Death, settled uint64) []byte {
 // enqueueDeadLetter applies an op DeadLetter: see the table at the top of the file. A full queue's refusal is
 // permanent, because the queue has recorded the death, and so ignores a repeat. The op's failure is only used for
 // statistics, so the session doesn't remember it for a repeated submission.
-func (m *Machine) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
+func (e *enqueuer) enqueueDeadLetter(ordinal int, op *Op, fx *Effects) {
 	taken, failure := false, NoQueue
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
+		q := e.queues.find(op.QueueAt(i))
 		if q == nil {
 			continue
 		}
-		isNew := m.receipts.receive(q, deadLetters, op.Death, op.settled)
+		isNew := e.receipts.receive(q, deadLetters, op.Death, op.settled)
 		switch {
 		case !isNew:
 			taken = true
-		case m.current.findsFull(q, op):
+		case e.current.findsFull(q, op):
 			failure = Full
 			// A full queue with reject-publish-dlx still takes the message, in order to dead-letter it in turn.
-			if m.overflow(q, op, fx) {
+			if e.overflow(q, op, fx) {
 				taken = true
 			}
 		default:
 			taken = true
-			m.putDeadLetter(q, op, fx)
+			e.putDeadLetter(q, op, fx)
 		}
 	}
 	if !taken {
 		fx.report(ordinal, op, failure)
 	}
-	m.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
+	e.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
 }
 
 // AppendKeptLetter is like AppendDeadLetter, for a source that keeps its message until all targets have
@@ -70,36 +70,36 @@ func AppendKeptLetter(dst []byte, of Death, settled uint64) []byte {
 // enqueueKeptLetter applies an op KeptLetter: see the table at the top of the file. The session remembers a failure,
 // and reports it again if the submission is repeated. Otherwise the repetition would have no result, which the source
 // would take for a success.
-func (m *Machine) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
-	if m.refuseIfSealed(ordinal, op, fx) {
+func (e *enqueuer) enqueueKeptLetter(ordinal int, op *Op, fx *Effects) {
+	if e.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
 	failure := OK
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
+		q := e.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
 			failure = NoQueue
 		case q.received[deadLetters].has(op.Death):
 			// Another target may stay full for days. If the record expired meanwhile, this queue would store the
 			// dead letter again.
-			q.received[deadLetters].prolong(op.Death.Stream, m.current.now)
-		case m.current.findsFull(q, op):
+			q.received[deadLetters].prolong(op.Death.Stream, e.current.now)
+		case e.current.findsFull(q, op):
 			failure = Full
 		default:
-			m.receipts.receive(q, deadLetters, op.Death, op.settled)
-			m.putDeadLetter(q, op, fx)
+			e.receipts.receive(q, deadLetters, op.Death, op.settled)
+			e.putDeadLetter(q, op, fx)
 		}
 	}
 	if failure != OK {
-		m.sessions.refuse(ordinal, op, failure, fx)
+		e.sessions.refuse(ordinal, op, failure, fx)
 	}
-	m.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
+	e.receipts.limit(deadLetters) // Forget the older records if the group now has too many.
 }
 
 // putDeadLetter enqueues a dead letter. It is marked as redelivered if the queue may have forgotten an earlier copy.
-func (m *Machine) putDeadLetter(q *queueState, op *Op, fx *Effects) {
-	m.put(q, op, 0, fx)
+func (e *enqueuer) putDeadLetter(q *queueState, op *Op, fx *Effects) {
+	e.put(q, op, 0, fx)
 	if q.received[deadLetters].mayHaveForgotten(op.Death) {
 		// Raise the level's redelivery mark to the new message. That also marks the messages before it.
 		l := q.levelForOp(op)

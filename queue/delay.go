@@ -227,7 +227,7 @@ func (dl *delayer) makeDue(q *queueState, delayedID uint64, fx *Effects) {
 	}
 }
 
-// remove is the part of Machine.remove for a queue that has or had delayed messages. The range of ids may cover both
+// remove is the part of deleter.remove for a queue that has or had delayed messages. The range of ids may cover both
 // kinds. For messages that have become ready, remove forgets when they did. For those that are still delayed, it drops
 // the messages themselves.
 func (dl *delayer) remove(q *queueState, first, last uint64, fx *Effects) {
@@ -292,9 +292,9 @@ type DelayedMessage struct {
 	Lifetime time.Duration
 }
 
-// EachDelayed calls fn for a queue's delayed messages, starting at the given id, until fn returns
+// eachDelayed calls fn for a queue's delayed messages, starting at the given id, until fn returns
 // false. The order of the ids is the order of the publishes and of the log.
-func (m *Machine) EachDelayed(q entry.QueueID, from entry.MessageID, fn func(DelayedMessage) bool) {
+func (m *Machine) eachDelayed(q entry.QueueID, from entry.MessageID, fn func(DelayedMessage) bool) {
 	s := m.queues.find(q)
 	if s == nil || s.delayed == nil {
 		return

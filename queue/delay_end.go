@@ -24,7 +24,7 @@ func (m *Machine) BrowseDelayed(id entry.QueueID, from entry.MessageID, fn func(
 		})
 	}
 	if more {
-		m.EachDelayed(id, from, func(one DelayedMessage) bool {
+		m.eachDelayed(id, from, func(one DelayedMessage) bool {
 			return fn(Browsed{Message: one.Message, EnqueuedAt: m.EnqueuedAt(one.Message), Due: one.Due})
 		})
 	}
@@ -73,7 +73,7 @@ func (m *Machine) endDelays(ordinal int, q *queueState, op *Op, fx *Effects) {
 			result.Code = Full
 			break
 		}
-		m.endDelay(q, id, op.DelayEnd == CancelAll, fx)
+		m.deleter.endDelay(q, id, op.DelayEnd == CancelAll, fx)
 		result.N++
 	}
 	if op.DelayEnd == CancelAll {
@@ -119,16 +119,16 @@ func dropsForRelease(q *queueState, id entry.MessageID) bool {
 }
 
 // endDelay cancels or releases one delayed or paused message.
-func (m *Machine) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *Effects) {
+func (d *deleter) endDelay(q *queueState, id entry.MessageID, cancel bool, fx *Effects) {
 	switch {
 	case cancel:
 		fx.Losses.purging(q, entry.Range{First: id, Last: id}, Loss{Cancelled: true})
-		m.remove(q, uint64(id), uint64(id), fx)
+		d.remove(q, uint64(id), uint64(id), fx)
 		// Tell the dispatcher that this one message is gone. The type Purged can only express "all ids up to one
 		// id, except some ranges", so the exception covers all lower ids.
 		fx.Purged = append(fx.Purged, Purged{q.id, id, fx.keep([]entry.Range{{Last: id - 1}})})
 	case id >= FirstDelayed: // Release a message that was published with a delay.
-		m.delays.makeDue(q, uint64(id), fx)
+		d.delays.makeDue(q, uint64(id), fx)
 	default: // Release a message that pauses before a retry.
 		q.endPause(uint64(id))
 		fx.Unpaused = append(fx.Unpaused, Change{q.id, fx.keep([]entry.Range{{First: id, Last: id}})})

@@ -31,6 +31,8 @@
 //	  retrier           retry_state.go     returned messages and their pauses
 //	  delayer           delay.go           delayed messages
 //	  streamWriter      stream.go          the chunks and segments of streams
+//	  enqueuer          enqueue.go         adds a message to its queues, and to the parts above
+//	  deleter           deleter.go         removes messages and queues, also from the parts above
 //	Dispatcher
 //	  highWaterMarks    high_water.go      which marks must be raised
 //	  duePlanner        due_timers.go      the timers for delays, pauses and expired keys
@@ -80,14 +82,12 @@
 //
 //	a committed entry is applied                    apply.go: Machine.Apply
 //	a repeated submission gets its results          repeat.go: Machine.repeatResults
-//	a publish reaches its queues                    enqueue.go: Machine.enqueue
 //	a policy changes a queue's settings             policy.go: Machine.applyConfigure
-//	a full queue refuses a publish                  overflow.go: Machine.refuses
+//	a full queue refuses a publish                  overflow.go: enqueuer.refuses
 //	a tool's message meets a limit                  limit_rule.go
 //	a producer's repeated publish is recognized     producer.go: producers.isNew
 //	a consumer is given the next message            deliver.go: Dispatcher.DispatchPending
 //	a consumer can receive, or is skipped           consumer.go: consumer.canReceive
-//	basic.get                                       deliver.go: Dispatcher.Get
 //	an ack, a nack with requeue, a reject           settle.go: Dispatcher.Settle, Requeue, Reject
 //	an ack or a reject comes late                   late.go
 //	a transaction's ack depends on its publishes    dependent_acks.go

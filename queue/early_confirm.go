@@ -8,35 +8,22 @@ package queue
 // MayRefuse takes the ops of one submission, and reports whether one of them could fail if it were applied to the
 // queues with their present settings. It costs O(ops).
 func (m *Machine) MayRefuse(ops []byte) bool {
-	refusesNothing := func(q *queueState) bool { return !q.settings.Refuses() && !q.fence.sealed }
 	var op Op
 	for b := batchOfOps(ops); b.NextOp(&op); {
-		if op.hasCondition() || !m.queues.hasAllOf(&op, refusesNothing) {
+		if op.hasCondition() || !m.queues.acceptAll(&op) {
 			return true
 		}
 	}
 	return false
 }
 
-// HasQueuesOf takes the ops of one submission, and reports whether every queue that they name exists.
-func (m *Machine) HasQueuesOf(ops []byte) bool {
-	anyQueue := func(*queueState) bool { return true }
-	var op Op
-	for b := batchOfOps(ops); b.NextOp(&op); {
-		if !m.queues.hasAllOf(&op, anyQueue) {
-			return false
-		}
-	}
-	return true
-}
-
-// hasAllOf reports whether each queue that an op names exists, and each queue in its list of destinations suits.
-func (qs *queueSet) hasAllOf(op *Op, suits func(*queueState) bool) bool {
+// acceptAll reports whether each queue that an op names exists, and none of its destinations may refuse a message.
+func (qs *queueSet) acceptAll(op *Op) bool {
 	if op.Queue != 0 && qs.find(op.Queue) == nil {
 		return false
 	}
 	for i := range op.Queues() {
-		if q := qs.find(op.QueueAt(i)); q == nil || !suits(q) {
+		if q := qs.find(op.QueueAt(i)); q == nil || q.settings.Refuses() || q.fence.sealed {
 			return false
 		}
 	}

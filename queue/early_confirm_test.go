@@ -29,10 +29,3 @@ func TestOnlyOpsThatCannotFailAreConfirmedBeforeTheyAreApplied(t *testing.T) {
 		}
 	}
 }
-
-func TestHasQueuesOfLooksOnlyForMissingQueues(t *testing.T) {
-	m := workerSide().m
-	if full, deleted := m.HasQueuesOf(publishTo(2, 3)), m.HasQueuesOf(publishTo(2, 4)); !full || deleted {
-		t.Errorf("HasQueuesOf is %t with a full queue, and %t with a deleted one; want true and false", full, deleted)
-	}
-}

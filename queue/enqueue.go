@@ -5,42 +5,56 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
+// enqueuer applies the ops that add messages. It decides which queues take a message, and tells the other parts of it.
+type enqueuer struct {
+	current   *currentEntry
+	queues    *queueSet
+	entries   *liveEntries
+	sessions  *sessionTable
+	producers *producers
+	receipts  *receipts
+	keys      *deduplicator
+	retrier   *retrier
+	delays    *delayer
+	streams   *streamWriter
+}
+
 // enqueue applies a publish. Dead letters have rules of their own, and so have restored messages, which come from a
 // backup, a migration or a relocation.
-func (m *Machine) enqueue(ordinal int, op *Op, fx *Effects) {
+func (e *enqueuer) enqueue(ordinal int, op *Op, fx *Effects) {
 	switch {
 	case op.Restored.present:
-		m.enqueueRestored(ordinal, op, fx)
+		e.enqueueRestored(ordinal, op, fx)
 	case op.kept:
-		m.enqueueKeptLetter(ordinal, op, fx)
+		e.enqueueKeptLetter(ordinal, op, fx)
 	case op.Death.Sequence > 0:
-		m.enqueueDeadLetter(ordinal, op, fx)
+		e.enqueueDeadLetter(ordinal, op, fx)
 	default:
-		m.enqueueOrdinary(ordinal, op, fx)
+		e.enqueueOrdinary(ordinal, op, fx)
 	}
 }
 
 // enqueueOrdinary checks a publish as a whole, offers it to its queues, and records the outcome.
-func (m *Machine) enqueueOrdinary(ordinal int, op *Op, fx *Effects) {
+func (e *enqueuer) enqueueOrdinary(ordinal int, op *Op, fx *Effects) {
 	// A check that stops the publish also records the reason in fx.
 	numbered := op.Sequence > 0
-	if numbered && !m.producers.isNew(ordinal, op, fx) {
+	if numbered && !e.producers.isNew(ordinal, op, fx) {
 		return
 	}
-	if numbered && m.producers.tooOldForQueue(ordinal, op, fx) {
+	if numbered && e.producers.tooOldForQueue(ordinal, op, fx) {
 		return
 	}
-	if m.refuseIfSealed(ordinal, op, fx) {
+	if e.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
-	switch outcome := m.offerToQueues(op, fx); {
+	switch outcome := e.offerToQueues(op, fx); {
 	case outcome.missing > 0 && outcome.missing == op.Queues():
 		fx.report(ordinal, op, NoQueue)
 	case outcome.refused:
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full, N: outcome.deadLettering})
-		m.sessions.rememberRefusal(ordinal)
+		e.sessions.rememberRefusal(ordinal)
 	case outcome.stored && numbered:
-		m.producers.remember(op, m.current.now)
+		e.producers.remember(op, e.current.now)
 	}
 }
 
@@ -62,36 +76,36 @@ type offerOutcome struct {
 //	the publish has      A           B         result
 //	no sequence number   stores it   refuses   Full
 //	a sequence number    skips it    refuses   Full; a retry reaches both once B has room
-func (m *Machine) offerToQueues(op *Op, fx *Effects) offerOutcome {
+func (e *enqueuer) offerToQueues(op *Op, fx *Effects) offerOutcome {
 	numbered := op.Sequence > 0
-	storeNowhere := numbered && m.refuses(op)
+	storeNowhere := numbered && e.refuses(op)
 	outcome := offerOutcome{refused: storeNowhere}
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
+		q := e.queues.find(op.QueueAt(i))
 		switch {
 		case q == nil:
 			outcome.missing++
-		case q.hasTracked(op) || m.producers.hasPublish(q, op):
+		case q.hasTracked(op) || e.producers.hasPublish(q, op):
 			fx.Duplicates++
-			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
-		case q.deduplicates(op) && m.keys.isDuplicate(q, op):
+			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
+		case q.deduplicates(op) && e.keys.isDuplicate(q, op):
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
-			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
-		case m.current.findsFull(q, op):
+			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
+		case e.current.findsFull(q, op):
 			outcome.refused = true
-			if m.overflow(q, op, fx) {
+			if e.overflow(q, op, fx) {
 				outcome.deadLettering++
 			}
 		case storeNowhere: // Another target queue is full.
 		case numbered && q.hadInFormerGroup(op):
 			fx.Duplicates++
-			fx.Losses.turnedAway(m.current.index, q.id, op, figures.Duplicate)
+			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
 		default:
 			outcome.stored = true
-			m.receipts.track(q, op)
-			m.put(q, op, 0, fx)
+			e.receipts.track(q, op)
+			e.put(q, op, 0, fx)
 			if q.deduplicates(op) {
-				m.keys.remember(q, op, fx)
+				e.keys.remember(q, op, fx)
 			}
 		}
 	}
@@ -100,9 +114,9 @@ func (m *Machine) offerToQueues(op *Op, fx *Effects) offerOutcome {
 
 // put adds a message with the given delivery count to a queue. The special count droppedCount means that a full
 // queue has refused the message, and keeps it only to dead-letter it. Such a message is never delayed.
-func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
+func (e *enqueuer) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 	if q.stream != nil {
-		m.streams.put(q, op, fx)
+		e.streams.put(q, op, fx)
 		return
 	}
 	fx.Enqueued = true
@@ -110,30 +124,30 @@ func (m *Machine) put(q *queueState, op *Op, deliveries uint64, fx *Effects) {
 		defer q.raised.raise(q)
 	}
 	if op.Delay.For > 0 && deliveries != droppedCount {
-		m.delays.delay(q, op, deliveries, fx)
+		e.delays.delay(q, op, deliveries, fx)
 		fx.notePut(q.id, entry.MessageID(q.delayed.last), op)
 		return
 	}
 	l := q.levelForOp(op)
 	l.Last++
-	m.putAt(q, uint64(l.Last), op, deliveries, fx)
+	e.putAt(q, uint64(l.Last), op, deliveries, fx)
 	fx.notePut(q.id, l.Last, op)
 }
 
 // putAt adds a message to a queue under the given id, and records what the queue's features need to know of it. put
 // passes the next id of the message's level, and enqueueRelocated may pass the id that the message had in its former
 // group.
-func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
-	q.putRecord(id, m.current.recordOf(op, deliveries))
+func (e *enqueuer) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx *Effects) {
+	q.putRecord(id, e.current.recordOf(op, deliveries))
 	q.bytes += uint64(op.Size)
 	// The content stays in the log entry, so the message counts as a reference to that entry.
-	m.entries.retainCurrent()
-	m.current.touch(q, fx)
+	e.entries.retainCurrent()
+	e.current.touch(q, fx)
 	if q.settings.LimitsBytes {
-		q.addBodySize(id, m.current.bodySizeOf(op))
+		q.addBodySize(id, e.current.bodySizeOf(op))
 	}
 	if q.settings.GroupHeader != "" {
-		q.setOrderKey(id, m.current.orderKeyOf(q, op))
+		q.setOrderKey(id, e.current.orderKeyOf(q, op))
 	}
 	if deliveries == droppedCount {
 		q.dropped = true
@@ -141,12 +155,12 @@ func (m *Machine) putAt(q *queueState, id uint64, op *Op, deliveries uint64, fx 
 		q.unacked = q.unacked.plus(1, int64(q.bodySizeOf(id)))
 		fx.Overflowed = append(fx.Overflowed, OverflowedMessage{q.id, entry.MessageID(id)})
 	} else if q.settings.Deduplication.whileQueued() {
-		m.keys.hold(q, id, op)
+		e.keys.hold(q, id, op)
 	}
 	if q.settings.Expires || op.Kind == EnqueueExpiring {
-		m.entries.setExpiry(q, id, op, fx)
+		e.entries.setExpiry(q, id, op, fx)
 	}
 	if op.Restored.present && op.Restored.retry != (RetryState{}) {
-		m.retrier.applyRetried(q, id, op.Restored.retry, fx)
+		e.retrier.applyRetried(q, id, op.Restored.retry, fx)
 	}
 }

@@ -66,7 +66,7 @@ func appendStep(dst []byte, kind Kind, q entry.QueueID, epoch uint64) []byte {
 func (m *Machine) applyVacate(op *Op, fx *Effects) {
 	m.copies.drop(op.Queue, op.Number, fx)
 	if q := m.queues.find(op.Queue); q != nil && q.fence.epoch <= op.Number && q.mayBeVacated() {
-		m.vacate(q, fx)
+		m.deleter.vacate(q, fx)
 	}
 }
 
@@ -74,12 +74,12 @@ func (m *Machine) applyVacate(op *Op, fx *Effects) {
 func (q *queueState) mayBeVacated() bool { return q.fence.frozen || q.length() == 0 }
 
 // vacate removes a queue that another group has.
-func (m *Machine) vacate(q *queueState, fx *Effects) {
+func (d *deleter) vacate(q *queueState, fx *Effects) {
 	if q.fence.frozen {
 		fx.Vacated = append(fx.Vacated, q.id)
-		m.queues.movedAway[q.id] = true
+		d.queues.movedAway[q.id] = true
 	}
-	m.removeQueue(q, fx)
+	d.removeQueue(q, fx)
 }
 
 // checkEpoch reports Replaced unless the op's queue has the op's epoch. After an op InEpoch, it then skips the rest
@@ -96,16 +96,16 @@ func (m *Machine) checkEpoch(ordinal int, op *Op, fx *Effects) {
 
 // refuseIfSealed refuses a publish to a queue that is frozen or has moved away, or one that a sealed queue would have to
 // remember. It reports whether it did. No other queue gets the publish either, so that the retry reaches each queue once.
-func (m *Machine) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
+func (e *enqueuer) refuseIfSealed(ordinal int, op *Op, fx *Effects) bool {
 	for i := range op.Queues() {
-		switch q := m.queues.find(op.QueueAt(i)); {
-		case q == nil && m.queues.movedAway[op.QueueAt(i)]:
-		case q != nil && q.fence.sealed && (q.fence.frozen || m.keys.mustRemember(q, op)):
+		switch q := e.queues.find(op.QueueAt(i)); {
+		case q == nil && e.queues.movedAway[op.QueueAt(i)]:
+		case q != nil && q.fence.sealed && (q.fence.frozen || e.keys.mustRemember(q, op)):
 			fx.noteRemoved(q.id, figures.Refused, 1)
 		default:
 			continue
 		}
-		m.sessions.refuse(ordinal, op, Relocating, fx)
+		e.sessions.refuse(ordinal, op, Relocating, fx)
 		return true
 	}
 	return false

@@ -33,6 +33,8 @@ type Machine struct {
 	delays    delayer
 	streams   streamWriter
 	copies    copies
+	enqueuer  enqueuer
+	deleter   deleter
 
 	op Op // the op that is being applied; reused, so that decoding allocates nothing
 }
@@ -181,6 +183,14 @@ func NewMachine() *Machine {
 	m.delays = delayer{current: &m.current, entries: &m.entries, keys: &m.keys, retrier: &m.retrier}
 	m.streams = streamWriter{current: &m.current, queues: &m.queues, sessions: &m.sessions, trimDue: math.MaxInt64}
 	m.copies = copies{current: &m.current, entries: &m.entries, held: newQueueSet(&m.pools)}
+	m.enqueuer = enqueuer{
+		current: &m.current, queues: &m.queues, entries: &m.entries, sessions: &m.sessions, producers: &m.producers,
+		receipts: &m.receipts, keys: &m.keys, retrier: &m.retrier, delays: &m.delays, streams: &m.streams,
+	}
+	m.deleter = deleter{
+		current: &m.current, queues: &m.queues, entries: &m.entries, receipts: &m.receipts, annotator: &m.annotator,
+		delays: &m.delays, streams: &m.streams,
+	}
 	return m
 }
 

@@ -192,7 +192,7 @@ func (w *delayWorld) consume() {
 // settleDelayed removes a range of delayed messages, as a relocation does.
 func (w *delayWorld) settleDelayed() {
 	var ids []entry.MessageID
-	w.m.EachDelayed(delayQueue, 0, func(m DelayedMessage) bool {
+	w.m.eachDelayed(delayQueue, 0, func(m DelayedMessage) bool {
 		if want := w.delayed[len(ids)]; m.Ref != want.ref || m.Due != int64(want.due) || m.Lifetime != want.lifetime {
 			w.Fatalf("BROKEN PROMISE: got the delayed message %+v, want %+v", m, want)
 		}

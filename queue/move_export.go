@@ -50,7 +50,7 @@ func (mv Moving) Messages(in entry.Range, limit int) (list []Message) {
 	}
 	m, id := mv.dispatcher.machine, mv.dq.state.id
 	if in.First >= FirstDelayed {
-		m.EachDelayed(id, in.First, func(d DelayedMessage) bool { return add(d.Message) })
+		m.eachDelayed(id, in.First, func(d DelayedMessage) bool { return add(d.Message) })
 	} else {
 		m.Each(id, in.First, add)
 	}

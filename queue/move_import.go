@@ -54,7 +54,7 @@ func applyHandOver(m *Machine, ordinal int, op *Op, fx *Effects) error {
 		return nil
 	}
 	if old != nil {
-		m.vacate(old, fx)
+		m.deleter.vacate(old, fx)
 	}
 	q := m.queues.add(op.Queue, settings)
 	h.takeContents(q, fx)

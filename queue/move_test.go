@@ -95,7 +95,7 @@ func (g *moveGroup) describe() string {
 			g.local(expiry), g.m.RetryState(1, m.ID, g.clock()), g.m.Annotations(1, m.ID), g.m.Death(1, m.ID).Sequence)
 		return true
 	})
-	g.m.EachDelayed(1, 0, func(m DelayedMessage) bool {
+	g.m.eachDelayed(1, 0, func(m DelayedMessage) bool {
 		text = fmt.Appendf(text, "%d %q: due %d, lifetime %v %v\n", m.ID, g.contents[m.Ref], g.local(m.Due), m.Expires, m.Lifetime)
 		return true
 	})

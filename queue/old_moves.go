@@ -35,17 +35,17 @@ func applyOldStep(m *Machine, q *queueState, op *Op, fx *Effects) {
 		applyDepart(&m.current, q, op, fx)
 	case Carried:
 		if q.number() == op.Number && op.UpTo >= FirstDelayed {
-			m.remove(q, uint64(FirstDelayed), uint64(op.UpTo), fx)
+			m.deleter.remove(q, uint64(FirstDelayed), uint64(op.UpTo), fx)
 		}
 	case DelayedArrived:
 		q.applyDelayedArrived(fx)
 	case Abandon:
 		if q.number() == op.Number && q.fence.epoch == 0 {
-			m.removeQueue(q, fx)
+			m.deleter.removeQueue(q, fx)
 		}
 	case SettleRelocated:
 		q.countAsArrived(op.Ranges)
-		m.settle(q, op.Ranges, fx)
+		m.deleter.settle(q, op.Ranges, fx)
 	}
 }
 
@@ -96,7 +96,7 @@ func (mv Moving) Leftovers(now int64, limit int) (list []Leftover) {
 		list = append(list, l)
 		return len(list) < limit
 	})
-	m.EachDelayed(q.id, FirstDelayed, func(d DelayedMessage) bool {
+	m.eachDelayed(q.id, FirstDelayed, func(d DelayedMessage) bool {
 		if len(list) < limit {
 			list = append(list, Leftover{DelayedMessage: d})
 		}
@@ -119,7 +119,7 @@ func (m *Machine) takeOver(ordinal int, op *Op, fx *Effects) error {
 		return checkAdopted(op, settings)
 	}
 	if old != nil {
-		m.removeQueue(old, fx)
+		m.deleter.removeQueue(old, fx)
 	}
 	if err := m.adopt(ordinal, op, fx); err != nil {
 		return err
@@ -143,19 +143,19 @@ func AppendRelocated(dst []byte, id entry.MessageID, deliveries uint32, redelive
 
 // enqueueRelocated enqueues a message that comes from the queue's former group, where it had the id op.Former. It
 // ignores a message that has arrived before.
-func (m *Machine) enqueueRelocated(op *Op, fx *Effects) {
+func (e *enqueuer) enqueueRelocated(op *Op, fx *Effects) {
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
+		q := e.queues.find(op.QueueAt(i))
 		if q == nil || q.arrival == nil || q.arrival.arrivedIDs.Has(op.Former) {
 			continue
 		}
 		q.arrival.arrivedIDs.Add(op.Former)
 		if op.Delay.For > 0 { // A delayed message has no place to keep. It gets one when it is due.
-			m.put(q, op, op.Restored.deliveries, fx)
+			e.put(q, op, op.Restored.deliveries, fx)
 			continue
 		}
 		id, deliveries := placeRelocated(q, op)
-		m.putAt(q, uint64(id), op, deliveries, fx)
+		e.putAt(q, uint64(id), op, deliveries, fx)
 		fx.Relocated = append(fx.Relocated, RelocatedMessage{q.id, id})
 	}
 }
@@ -234,7 +234,7 @@ func (q *queueState) applyDelayedArrived(fx *Effects) {
 func (q *queueState) awaitsDelayed() bool { return q.arrival != nil && q.arrival.awaitsDelayed }
 
 // countAsArrived is called for an op SettleRelocated. Some of its messages may still be on their way from the former
-// group, and must not enter the queue afterwards. So it records them as arrived, and Machine.enqueueRelocated then
+// group, and must not enter the queue afterwards. So it records them as arrived, and enqueuer.enqueueRelocated then
 // ignores them as repeats.
 //
 // It covers only ids up to arrival.limits, the last id of each priority level that the former group had given out

@@ -134,7 +134,7 @@ func AppendCarried(dst []byte, q entry.QueueID, number uint64, upto entry.Messag
 // id. The number identifies the queue as in AppendCarried.
 func (m *Machine) DepartedDelayed(id entry.QueueID, number uint64, from entry.MessageID, limit int) (list []DelayedMessage) {
 	if q := m.queues.find(id); q != nil && q.departed && q.number() == number {
-		m.EachDelayed(id, from, func(one DelayedMessage) bool {
+		m.eachDelayed(id, from, func(one DelayedMessage) bool {
 			list = append(list, one)
 			return len(list) < limit
 		})

@@ -166,30 +166,30 @@ func (q *queueState) drop(r entry.Range) {
 }
 
 // overflow handles a message for a full queue. It reports whether the queue keeps the message for dead-lettering.
-func (m *Machine) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
+func (e *enqueuer) overflow(q *queueState, op *Op, fx *Effects) (kept bool) {
 	if op.limitRule == RefuseIfFull {
-		m.current.noteRefusing(q)
+		e.current.noteRefusing(q)
 	}
 	if q.settings.Overflow != RejectPublishDLX || op.limitRule == RefuseIfFull {
 		fx.noteRemoved(q.id, figures.Refused, 1)
-		fx.Losses.turnedAway(m.current.index, q.id, op, figures.Refused)
+		fx.Losses.turnedAway(e.current.index, q.id, op, figures.Refused)
 		return false
 	}
-	m.put(q, op, droppedCount, fx)
+	e.put(q, op, droppedCount, fx)
 	return true
 }
 
 // refuses reports whether any target queue of an enqueue refuses the message. A full queue doesn't refuse a publish
 // that it would ignore as a duplicate.
-func (m *Machine) refuses(op *Op) bool {
+func (e *enqueuer) refuses(op *Op) bool {
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
-		if q == nil || !m.current.findsFull(q, op) {
+		q := e.queues.find(op.QueueAt(i))
+		if q == nil || !e.current.findsFull(q, op) {
 			continue
 		}
 		// A duplicate is recognized by its deduplication key, by the queue's record of tracked publishes, or by its
 		// producer's sequence number.
-		if !m.keys.isDuplicate(q, op) && !q.hasTracked(op) && !m.producers.hasPublish(q, op) {
+		if !e.keys.isDuplicate(q, op) && !q.hasTracked(op) && !e.producers.hasPublish(q, op) {
 			return true
 		}
 	}

@@ -23,7 +23,7 @@ const (
 // even if it is retried in another session. This state, and the choice of producers to evict,
 // depend only on the applied entries.
 //
-// Machine.enqueue asks isNew before it stores a numbered publish. It calls remember afterwards, if a queue has stored
+// enqueuer.enqueue asks isNew before it stores a numbered publish. It calls remember afterwards, if a queue has stored
 // the message and none has refused it. So the retry of a refused publish still counts as new.
 //
 // The group knows only a producer's last ProducerWindow (8192) numbers. If the highest is 10,000, these are the cases:
@@ -219,7 +219,7 @@ func (ps *producers) isNew(ordinal int, op *Op, fx *Effects) bool {
 // enqueue from before that relocation doesn't count, because it could not reach that queue: see producer_epochs.go.
 //
 // Example: publish 7 goes to the queues A and B, but only A is in this group, and stores it. Then B is relocated here,
-// and the producer retries. The retry has B's epoch, so it counts as new. Machine.enqueue then skips each queue that
+// and the producer retries. The retry has B's epoch, so it counts as new. enqueuer.enqueue then skips each queue that
 // has the message already, such as A (hasPublish).
 func (ps *producers) findEnqueued(op *Op, epoch uint64) *producer {
 	if p := ps.find(op.producer); p != nil && p.wasEnqueued(op, epoch) {

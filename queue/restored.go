@@ -33,23 +33,23 @@ func AppendRestored(dst []byte, of *Backlogged) []byte {
 }
 
 // enqueueRestored puts a message from a backup, a migration or a relocation into its queues.
-func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
+func (e *enqueuer) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 	// op.Former is the message's id in its queue's former group. It is 0 unless the queue was relocated.
 	if op.Former > 0 {
-		m.enqueueRelocated(op, fx)
+		e.enqueueRelocated(op, fx)
 		return
 	}
-	if m.refuseIfSealed(ordinal, op, fx) {
+	if e.refuseIfSealed(ordinal, op, fx) {
 		return
 	}
 	// Report it if none of the target queues exists. Otherwise a migration would take the message for stored, and ack
 	// it at the source broker.
-	if m.queues.lacksAll(op) {
+	if e.queues.lacksAll(op) {
 		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: NoQueue})
 	}
 	isRefused := false
 	for i := range op.Queues() {
-		q := m.queues.find(op.QueueAt(i))
+		q := e.queues.find(op.QueueAt(i))
 		if q == nil {
 			continue
 		}
@@ -58,12 +58,12 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		if deliveries == droppedCount && (!q.settings.limited() || q.settings.Overflow != RejectPublishDLX) {
 			deliveries = 0
 		}
-		if op.limitRule == RefuseIfFull && deliveries != droppedCount && m.current.lacksRoom(q, op) {
+		if op.limitRule == RefuseIfFull && deliveries != droppedCount && e.current.lacksRoom(q, op) {
 			isRefused = true
-			m.overflow(q, op, fx)
+			e.overflow(q, op, fx)
 			continue
 		}
-		m.put(q, op, deliveries, fx)
+		e.put(q, op, deliveries, fx)
 		if op.Restored.redelivered && op.Delay.For == 0 {
 			// A message has no redelivered flag of its own: all messages of a priority level up to the id RedeliverTo
 			// count as redelivered. So raise that mark to this message. That also marks the level's earlier messages,
@@ -74,7 +74,7 @@ func (m *Machine) enqueueRestored(ordinal int, op *Op, fx *Effects) {
 		}
 	}
 	if isRefused {
-		m.sessions.refuse(ordinal, op, Full, fx)
+		e.sessions.refuse(ordinal, op, Full, fx)
 	}
 }
 

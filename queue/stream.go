@@ -324,11 +324,20 @@ func (sw *streamWriter) trimAll(fx *Effects) {
 	}
 }
 
+// Streams answers questions about the streams of a Machine, on that Machine's goroutine.
+type Streams struct {
+	queues *queueSet
+	writer *streamWriter
+}
+
+// Streams returns the group's streams. It allocates nothing.
+func (m *Machine) Streams() Streams { return Streams{&m.queues, &m.streams} }
+
 // ForgetSegments removes a stream's n oldest segments without an op. Its caller has found that the files of those
 // segments are gone. It is only for the last replica of a group, because other replicas would differ afterwards.
 // REQUIRES: the stream has that many segments.
-func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
-	s := m.queues.byID[id].stream
+func (ss Streams) ForgetSegments(id entry.QueueID, n int) {
+	s := ss.queues.byID[id].stream
 	for _, g := range s.Segments[:n] {
 		s.bytes -= g.Bytes
 	}
@@ -337,14 +346,14 @@ func (m *Machine) ForgetSegments(id entry.QueueID, n int) {
 
 // NextTrim returns when the leader must next propose an op Trim, in Unix nanoseconds on the group's clock. The time
 // may be too early, if the segment for which it was set has grown or is gone.
-func (m *Machine) NextTrim() (at int64, any bool) {
-	return m.streams.trimDue, m.streams.trimDue < math.MaxInt64
+func (ss Streams) NextTrim() (at int64, any bool) {
+	return ss.writer.trimDue, ss.writer.trimDue < math.MaxInt64
 }
 
-// Streams returns a copy of the segment lists of all streams.
-func (m *Machine) Streams() map[entry.QueueID]*chunks.Stream {
+// Segments returns a copy of the segment lists of all streams.
+func (ss Streams) Segments() map[entry.QueueID]*chunks.Stream {
 	streams := make(map[entry.QueueID]*chunks.Stream)
-	for id, q := range m.queues.byID {
+	for id, q := range ss.queues.byID {
 		if q.stream != nil {
 			streams[id] = &chunks.Stream{Segments: slices.Clone(q.stream.Segments), Next: q.stream.Next, Cut: q.stream.Cut}
 		}
@@ -374,9 +383,9 @@ type StreamInfo struct {
 // Messages returns the number of retained messages.
 func (i StreamInfo) Messages() uint64 { return i.Jumps.Messages(i.First, i.Next) }
 
-// Stream describes a stream. It returns false if the queue does not exist or is no stream.
-func (m *Machine) Stream(id entry.QueueID, name string) (StreamInfo, bool) {
-	q := m.queues.find(id)
+// Info describes a stream. It returns false if the queue does not exist or is no stream.
+func (ss Streams) Info(id entry.QueueID, name string) (StreamInfo, bool) {
+	q := ss.queues.find(id)
 	if q == nil || q.stream == nil {
 		return StreamInfo{}, false
 	}

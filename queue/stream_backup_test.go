@@ -51,7 +51,7 @@ func TestARestoredStreamHasNoGapAndNoRepeat(t *testing.T) {
 		{"a part after a publish", AppendRestoreStream(publish, 1, 22, partOf(30, 31, 7000)), false, 20, 23},
 	} {
 		taken := apply(step.ops)
-		if got, _ := m.Stream(1, ""); taken != step.taken || got.First != step.first || got.Next != step.next || got.Newest != 7000 {
+		if got, _ := m.Streams().Info(1, ""); taken != step.taken || got.First != step.first || got.Next != step.next || got.Newest != 7000 {
 			t.Fatalf("%s: got %v and %+v, want %v and the offsets %d to %d at the time 7000", step.what, taken, got, step.taken, step.first, step.next)
 		}
 	}
@@ -67,7 +67,7 @@ func TestABackupHasAStreamsStoredOffsetsAndProducers(t *testing.T) {
 	to, apply := restoringStream(t)
 	apply(AppendRestoreStream(nil, 1, 0, last))
 	want := StreamInfo{First: 1, Next: 1, LastChunk: 1, HasOffset: true, Sequence: 8, HasSequence: true}
-	if got, _ := to.Stream(1, "n"); got != want {
+	if got, _ := to.Streams().Info(1, "n"); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

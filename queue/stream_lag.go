@@ -19,8 +19,8 @@ import (
 // removing the message. The other is the age of the newest message in the offset's segment, divided by MaxAge.
 //
 // REQUIRES: the queue is a stream.
-func (m *Machine) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) []float64 {
-	q := m.queues.find(id)
+func (ss Streams) RetentionUsed(id entry.QueueID, offsets []uint64, now int64) []float64 {
+	q := ss.queues.find(id)
 	s, limits := q.stream, q.settings.Stream
 	bytesAfter := s.bytesAfterEachSegment()
 	used := make([]float64, len(offsets))
@@ -95,8 +95,8 @@ func (s StreamSettings) ageUsed(expiry, now int64) float64 {
 }
 
 // ReaderOffsets returns a stream's stored offsets with their names, in any order. REQUIRES: the queue is a stream.
-func (m *Machine) ReaderOffsets(id entry.QueueID) (names []string, offsets []uint64) {
-	for name, stored := range m.queues.find(id).stream.offsets {
+func (ss Streams) ReaderOffsets(id entry.QueueID) (names []string, offsets []uint64) {
+	for name, stored := range ss.queues.find(id).stream.offsets {
 		names, offsets = append(names, name), append(offsets, stored.value)
 	}
 	return names, offsets

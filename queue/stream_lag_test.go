@@ -21,7 +21,7 @@ func TestRetentionUsedReachesOneWhenAMessageIsRemoved(t *testing.T) {
 		var got []float64
 		for i := range uint64(6) {
 			s.apply(time.Duration(i+1)*time.Second, appended(1, "", i))
-			used := s.m.RetentionUsed(1, []uint64{0, i + 1}, s.m.Now())
+			used := s.m.Streams().RetentionUsed(1, []uint64{0, i + 1}, s.m.Now())
 			got = append(got, used[0])
 			if used[1] != 0 {
 				t.Errorf("%s: got %v for a reader at the end, want 0", name, used[1])

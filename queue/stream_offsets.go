@@ -13,10 +13,10 @@ import (
 // This file handles the offsets that a stream's readers store under their names, and the op CutStream, which
 // removes a stream's oldest messages.
 
-// StreamNames returns a stream's stored offsets and then its producers' highest message ids, each in the order of
+// Names returns a stream's stored offsets and then its producers' highest message ids, each in the order of
 // their names. It costs O(names × log names). REQUIRES: the queue is a stream.
-func (m *Machine) StreamNames(id entry.QueueID) []chunks.Named {
-	return m.queues.find(id).stream.names()
+func (ss Streams) Names(id entry.QueueID) []chunks.Named {
+	return ss.queues.find(id).stream.names()
 }
 
 func (s *streamState) names() (all []chunks.Named) {

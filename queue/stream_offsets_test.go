@@ -43,7 +43,7 @@ func TestDeletingAnOffsetKeepsTheOtherNames(t *testing.T) {
 	s.apply(1, AppendStoreOffset(AppendStoreOffset(appended(1, "a", 7), 1, "a", 1), 1, "b", 2))
 	s.apply(1, AppendDeleteOffset(nil, 1, "a"))
 	want := []chunks.Named{{Name: "b", Value: 2}, {Producer: true, Name: "a", Value: 7}}
-	if got := restored(t, s.m).StreamNames(1); !slices.Equal(got, want) {
+	if got := restored(t, s.m).Streams().Names(1); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -70,7 +70,7 @@ func (s *side) expectChanges(t *testing.T, now time.Duration, ops []byte, want s
 }
 
 func (s *side) stream(name string) StreamInfo {
-	info, _ := s.m.Stream(1, name)
+	info, _ := s.m.Streams().Info(1, name)
 	return info
 }
 
@@ -85,7 +85,7 @@ func TestSegmentsRollAndGoBySize(t *testing.T) {
 	s.expectChanges(t, 1, AppendConfigure(nil, 1, Settings{}), "")
 	s.expectChanges(t, 1, AppendConfigure(nil, 1, streaming(2*chunkBytes, 0, 0)), "-2 -4")
 	s.expectChanges(t, 1, appended(1, "", make([]uint64, 12)...), "+7…18@6 +18…19@18 -6")
-	if _, due := s.m.NextTrim(); due || s.m.Live(s.m.Applied()) {
+	if _, due := s.m.Streams().NextTrim(); due || s.m.Live(s.m.Applied()) {
 		t.Error("the stream waits for a time or keeps its entry, want neither")
 	}
 }
@@ -95,7 +95,7 @@ func TestSegmentsRollAndGoByAge(t *testing.T) {
 	expectDue := func(want time.Duration) {
 		t.Helper()
 		for _, m := range []*Machine{s.m, restored(t, s.m)} {
-			if at, due := m.NextTrim(); due != (want > 0) || (due && at != int64(want)) {
+			if at, due := m.Streams().NextTrim(); due != (want > 0) || (due && at != int64(want)) {
 				t.Fatalf("the next trim is at %v (due: %v), want %v", time.Duration(at), due, want)
 			}
 		}

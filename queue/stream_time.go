@@ -67,8 +67,8 @@ func (s StreamSettings) expiryOf(g chunks.Segment) int64 { return s.expiry(g.New
 // search since 11:59 skips it.
 //
 // Search costs O(segments). REQUIRES: the queue is a stream.
-func (m *Machine) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
-	s := m.queues.find(id).stream
+func (ss Streams) Search(id entry.QueueID, since, wall, now int64) (offset uint64, chunkTime int64) {
+	s := ss.queues.find(id).stream
 	since = min(since, math.MaxInt64/2) // This keeps the sum below from overflowing.
 	offset = s.Next
 

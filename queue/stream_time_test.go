@@ -31,7 +31,7 @@ func TestASearchFollowsTheWallClock(t *testing.T) {
 			s.apply(one.at*time.Minute, append(AppendWallClock(nil, one.skew*time.Minute), appended(1, "", 0)...))
 		}
 		millis := func(minutes time.Duration) int64 { return (minutes * time.Minute).Milliseconds() }
-		if got, _ := restored(t, s.m).Search(1, millis(c.since), millis(105+c.skew), millis(105)); got != c.want {
+		if got, _ := restored(t, s.m).Streams().Search(1, millis(c.since), millis(105+c.skew), millis(105)); got != c.want {
 			t.Errorf("%s: the search begins at offset %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -50,7 +50,7 @@ func TestAStepOfTheClockBeginsASegmentButChangesNoRetention(t *testing.T) {
 		s.expectChanges(t, time.Hour+time.Minute, AppendTrim(nil), "-0")
 		s.m = restored(t, s.m)
 		due := time.Hour + time.Minute + 2*time.Second
-		if at, _ := s.m.NextTrim(); at != int64(due) {
+		if at, _ := s.m.Streams().NextTrim(); at != int64(due) {
 			t.Errorf("after a step of %v, the next trim is at %v, want %v", step, time.Duration(at), due)
 		}
 		s.expectChanges(t, due-1, AppendTrim(nil), "")

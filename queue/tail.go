@@ -229,7 +229,7 @@ func (t *Tail) EndRelocation(id entry.QueueID) {
 // Remove removes a queue whose messages the caller has copied to another one. REQUIRES: the queue exists and is no
 // stream, and the last applied entry is empty.
 func (t *Tail) Remove(id entry.QueueID) {
-	t.machine.removeQueue(t.machine.queues.find(id), new(Effects))
+	t.machine.deleter.removeQueue(t.machine.queues.find(id), new(Effects))
 }
 
 // Finish marks all messages as redelivered, and makes the machine safe beside groups whose logs end earlier or later.

@@ -169,7 +169,7 @@ func (t *Tail) RemoveIf(condition func(entry.Ref) bool) {
 			q.delayed.messages.each(0, func(id uint64, r delayedRecord) bool { return check(id, r.record) })
 		}
 		for _, id := range ids {
-			t.machine.remove(q, id, id, new(Effects))
+			t.machine.deleter.remove(q, id, id, new(Effects))
 		}
 	}
 }

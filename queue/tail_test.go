@@ -74,7 +74,7 @@ func (l *tailLog) bodies(m *Machine) (all []string) {
 		return true
 	}
 	m.Each(1, 0, add)
-	m.EachDelayed(1, 0, func(d DelayedMessage) bool { return add(d.Message) })
+	m.eachDelayed(1, 0, func(d DelayedMessage) bool { return add(d.Message) })
 	return all
 }
 
@@ -203,7 +203,7 @@ func TestAStreamsOffsetsAreThoseOfTheCut(t *testing.T) {
 	caughtUp := l.replay(5, 5)
 	caughtUp.Revive(l.replay(3, 3))
 	for _, tail := range []*Tail{l.replay(3, 5), caughtUp} {
-		if got, _ := l.finish(tail).Stream(1, "reader"); got.Next != 2 || !got.HasOffset || got.Offset != 0 {
+		if got, _ := l.finish(tail).Streams().Info(1, "reader"); got.Next != 2 || !got.HasOffset || got.Offset != 0 {
 			t.Errorf("BROKEN PROMISE: the stream is %+v, want two messages and the offset 0", got)
 		}
 	}

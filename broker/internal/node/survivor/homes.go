@@ -33,7 +33,7 @@ type part struct {
 }
 
 func (p part) hasMessages() bool {
-	stream, _ := p.group.state.Stream(p.info.ID, "")
+	stream, _ := p.group.state.Streams().Info(p.info.ID, "")
 	return p.info.Messages+p.info.Delayed > 0 || stream.Messages() > 0
 }
 

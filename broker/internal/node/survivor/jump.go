@@ -25,7 +25,7 @@ func jumpPast(state *queue.Machine, recoveries uint64) (changes []chunks.Change)
 	for behind := exceptTraces(state, state.Queues()); len(behind) > 0; {
 		changes = append(changes, queue.JumpStreams(state, behind)...)
 		behind = slices.DeleteFunc(behind, func(id entry.QueueID) bool {
-			info, isStream := state.Stream(id, "")
+			info, isStream := state.Streams().Info(id, "")
 			return !isStream || info.Next >= recoveries*chunks.JumpSize
 		})
 	}

@@ -60,8 +60,8 @@ func streamsConfig(data datadir.Directory, g entry.GroupID) streamfiles.Config {
 // openStreams opens the streams' files, so that a replay can append the entries' messages to them. Those messages
 // must be in the files before a new checkpoint replaces the entries.
 func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.Copy, error) {
-	forgetSegments(state, streamfiles.Dropped(config, state.Streams(), state.Applied()))
-	return streamfiles.OpenAlone(config, state.Streams(), state.Applied())
+	forgetSegments(state, streamfiles.Dropped(config, state.Streams().Segments(), state.Applied()))
+	return streamfiles.OpenAlone(config, state.Streams().Segments(), state.Applied())
 }
 
 // forgetSegments removes the given number of oldest segments from each stream's state. A segment is one file of a
@@ -70,6 +70,6 @@ func openStreams(config streamfiles.Config, state *queue.Machine) (*streamfiles.
 // this one.
 func forgetSegments(state *queue.Machine, dropped map[entry.QueueID]int) {
 	for q, n := range dropped {
-		state.ForgetSegments(q, n)
+		state.Streams().ForgetSegments(q, n)
 	}
 }

@@ -26,7 +26,7 @@ func newOutdatedStandby(t *testing.T, isFinished bool) (s *stoppedStandby, check
 	defer streams.Close()
 	testsupport.Must(t, replayRange(s.log, 1, 0, 3, applyToQueues(state, streams)))
 	testsupport.Must(t, streams.Sync())
-	atLeader := state.Streams()
+	atLeader := state.Streams().Segments()
 	atLeader[1].Segments = atLeader[1].Segments[1:]
 	testsupport.Must(t, streams.CatchUp(atLeader, 50))
 	if isFinished {
@@ -42,7 +42,7 @@ func (s *stoppedStandby) expectSegments(want ...uint64) {
 	s.t.Helper()
 	state, _ := s.promote(3)
 	var got []uint64
-	for _, segment := range state.Streams()[1].Segments {
+	for _, segment := range state.Streams().Segments()[1].Segments {
 		got = append(got, segment.First)
 	}
 	if !slices.Equal(got, want) {

@@ -46,7 +46,7 @@ func (r remnant) selectStreams(known *topology.State, since time.Time, head *bac
 		// Begin at that chunk. Leave out the consumers' stored offsets and the producers' ids (Names).
 		s.First, s.Last.Names = max(s.First, chunks.Chunk(run.Data).First()), nil
 		r.streams.Left = append(r.streams.Left, s)
-		info, _ := r.state.Stream(q.ID, "")
+		info, _ := r.state.Streams().Info(q.ID, "")
 		head.Messages += info.Jumps.Messages(s.First, s.Last.Next)
 		saved := *q
 		saved.Name = salvagedName(q)

@@ -197,7 +197,7 @@ func (c *cluster) messagesIn(g entry.GroupID) string {
 			names = append(names, fmt.Sprintf("%s:%d", name(m), m.Deliveries))
 			return true
 		})
-		state.EachDelayed(moving, 0, func(d queue.DelayedMessage) bool {
+		state.BrowseDelayed(moving, queue.FirstDelayed, func(d queue.Browsed) bool {
 			names = append(names, fmt.Sprintf("%s:%.0fh", name(d.Message), time.Duration(d.Due-state.Now()).Hours()))
 			return true
 		})

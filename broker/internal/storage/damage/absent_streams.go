@@ -69,7 +69,7 @@ func CheckStreams(l *log.Log, config streamfiles.Config, streams streamfiles.Str
 	if err != nil {
 		return err
 	}
-	kept := state.Streams()
+	kept := state.Streams().Segments()
 	// The files are rightly gone if an entry after the checkpoint has removed their segments.
 	absent = slices.DeleteFunc(absent, func(s streamfiles.AbsentStream) bool {
 		now := kept[s.Queue]

@@ -51,7 +51,7 @@ func (c *census) addGroup(l *log.Log, g entry.GroupID) error {
 	}
 	own := groupQueues{g, make(map[entry.QueueID]*foundQueue)}
 	for _, info := range state.Infos() {
-		stream, _ := state.Stream(info.ID, "")
+		stream, _ := state.Streams().Info(info.ID, "")
 		q := own.get(info.ID)
 		q.settings, q.hasMessages = info.Settings, info.Messages+info.Delayed > 0 || stream.Messages() > 0
 		if !info.Arriving {

@@ -31,7 +31,7 @@ func NewRetentionReply(used []float64) *Message {
 	return m
 }
 
-// RetentionUsed asks the leader for the fraction of each offset: see queue.Machine.RetentionUsed.
+// RetentionUsed asks the leader for the fraction of each offset: see queue.Streams.RetentionUsed.
 //
 // Errors: queue.ErrNoQueue; errors.ErrUnsupported, if the leader's release is too old; ctx.Err().
 func (r Requests) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {

@@ -84,7 +84,7 @@ func (a *attachments) attach(s *sessionChannels, m *gateway.Message, unwritten i
 	}
 	a.ttl.used(spec.Queue)
 	c := &consumer{Consumer: spec, session: s, unwritten: unwritten, traffic: a.recorder.TrafficOf(spec.Queue)}
-	_, c.ofStream = a.replica.State.Stream(spec.Queue, "")
+	_, c.ofStream = a.replica.State.Streams().Info(spec.Queue, "")
 	a.consumers.add(c)
 	a.autoDelete.noteConsumer(c)
 	// The deliveries that the gateway has yet to write limit how many more the consumer gets.

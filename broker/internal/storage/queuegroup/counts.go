@@ -32,7 +32,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 	c.ExtraMemory = uint64(use.Keys + use.Pauses + use.Lines)
 	c.DeduplicationKeys = cs.replica.State.KnownKeys(q)
 	// A stream's retained messages count as ready. For any other queue, these figures are 0.
-	stream, _ := cs.replica.State.Stream(q, "")
+	stream, _ := cs.replica.State.Streams().Info(q, "")
 	c.Ready += stream.Messages()
 	c.Bytes += stream.Bytes
 	c.FirstOffset, c.Segments = stream.First, stream.Segments

@@ -261,7 +261,7 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 		err = fmt.Errorf("%w: its state has a different applied index, %d", queue.ErrMalformed, state.Applied())
 	}
 	if err == nil && g.config.Streams != nil {
-		err = g.config.Streams.CatchUp(state.Streams(), at.Index)
+		err = g.config.Streams.CatchUp(state.Streams().Segments(), at.Index)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("checkpoint of group %d at %v: %w", g.config.ID, at, err)
@@ -270,7 +270,7 @@ func (g *Group) Restore(at entry.Position, r io.Reader) (adopt func(), err error
 		g.Captures.DropFollowers()
 		g.Replica.State = state
 		if g.config.Streams != nil {
-			g.config.Streams.Reset(state.Streams(), at.Index)
+			g.config.Streams.Reset(state.Streams().Segments(), at.Index)
 		}
 	}, nil
 }

@@ -16,11 +16,11 @@ type NamedReaders struct {
 
 // NamedReaders returns a stream's stored offsets. It costs O(stored offsets + segments). REQUIRES: it runs in the group's loop.
 func (cs *Counts) NamedReaders(q entry.QueueID) NamedReaders {
-	info, there := cs.replica.State.Stream(q, "")
+	info, there := cs.replica.State.Streams().Info(q, "")
 	if !there {
 		return NamedReaders{}
 	}
-	names, positions := cs.replica.State.ReaderOffsets(q)
+	names, positions := cs.replica.State.Streams().ReaderOffsets(q)
 	if len(names) == 0 {
 		return NamedReaders{}
 	}
@@ -28,5 +28,5 @@ func (cs *Counts) NamedReaders(q entry.QueueID) NamedReaders {
 		// A reader that stands before offset 0 is stored as the highest uint64. Adding 1 wraps that around to 0.
 		positions[i]++
 	}
-	return NamedReaders{info, names, positions, cs.replica.State.RetentionUsed(q, positions, cs.replica.Time())}
+	return NamedReaders{info, names, positions, cs.replica.State.Streams().RetentionUsed(q, positions, cs.replica.Time())}
 }

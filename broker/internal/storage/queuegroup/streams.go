@@ -32,7 +32,7 @@ type streams struct {
 	skewOp     []byte // the latest op WallClock, whose memory the next entry reuses
 }
 
-func (s *streams) lead() { s.hasStreams = len(s.replica.State.Streams()) > 0 }
+func (s *streams) lead() { s.hasStreams = len(s.replica.State.Streams().Segments()) > 0 }
 
 // applied runs at the leader after each entry.
 func (s *streams) applied(fx *queue.Effects) {
@@ -81,7 +81,7 @@ func (s *streams) afterStreamsSynced(write func(io.Writer) error) func(io.Writer
 
 // nextTrim returns when the leader must next propose to remove old segments, on the group's clock.
 func (s *streams) nextTrim() (at int64, any bool) {
-	at, any = s.replica.State.NextTrim()
+	at, any = s.replica.State.Streams().NextTrim()
 	return max(at, s.trimmedAt+int64(trimPause)), any
 }
 
@@ -93,18 +93,18 @@ func (s *streams) proposeTrim() {
 
 // serveStream answers a gateway.MsgStream.
 func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
-	info, there := s.replica.State.Stream(m.Queue, m.StreamName())
+	info, there := s.replica.State.Streams().Info(m.Queue, m.StreamName())
 	since, searches := m.StreamSearch()
 	switch {
 	case !there:
 		reply(gateway.NewReply(queue.ErrNoQueue))
 	case m.AsksForNames():
-		reply(gateway.NewNamesReply(info, s.replica.State.StreamNames(m.Queue)))
+		reply(gateway.NewNamesReply(info, s.replica.State.Streams().Names(m.Queue)))
 	case searches:
 		// The search needs the present on both clocks, to allow for a wall clock that has stepped back.
 		now := time.Duration(s.replica.Time())
 		wall := now + s.skew()
-		reply(gateway.NewSearchReply(s.replica.State.Search(m.Queue, since, wall.Milliseconds(), now.Milliseconds())))
+		reply(gateway.NewSearchReply(s.replica.State.Streams().Search(m.Queue, since, wall.Milliseconds(), now.Milliseconds())))
 	default:
 		reply(gateway.NewStreamReply(info))
 	}
@@ -131,7 +131,7 @@ func (s *streams) skew() time.Duration {
 // noteNewStreams keeps hasStreams up to date.
 func (s *streams) noteNewStreams(created []entry.QueueID) {
 	for _, q := range created {
-		if _, isStream := s.replica.State.Stream(q, ""); isStream {
+		if _, isStream := s.replica.State.Streams().Info(q, ""); isStream {
 			s.hasStreams = true
 		}
 	}
@@ -171,10 +171,10 @@ func (s *streams) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
 // retentionReply tells how close the given offsets are to being trimmed. The leader doesn't confirm its leadership
 // first, because the figures are only for display.
 func (s *streams) retentionReply(q entry.QueueID, offsets []uint64) *gateway.Message {
-	if _, there := s.replica.State.Stream(q, ""); !there {
+	if _, there := s.replica.State.Streams().Info(q, ""); !there {
 		return gateway.NewReply(queue.ErrNoQueue)
 	}
-	return gateway.NewRetentionReply(s.replica.State.RetentionUsed(q, offsets, s.replica.Time()))
+	return gateway.NewRetentionReply(s.replica.State.Streams().RetentionUsed(q, offsets, s.replica.Time()))
 }
 
 // serveQuestion answers a MsgStream.

@@ -53,7 +53,7 @@ func TestOnlyTheMessagesOfQueuesCountAsEnqueues(t *testing.T) {
 	ops = queue.AppendToStream(ops, 9, "", []chunks.Published{{Entry: chunks.Entry{0, 0, 0, 0}}})
 	u.peers[0].Submit(&gateway.Submission{Ops: queue.AppendStoreOffset(queue.AppendReserve(ops, 9, 64), 9, "reader", 0)})
 	u.run()
-	if info, _ := u.Replica.State.Stream(9, ""); info.Next != 1 || enqueues.Load() != 1 {
+	if info, _ := u.Replica.State.Streams().Info(9, ""); info.Next != 1 || enqueues.Load() != 1 {
 		t.Errorf("got the count %d after %d messages in a stream, want still 1 after one", enqueues.Load(), info.Next)
 	}
 }

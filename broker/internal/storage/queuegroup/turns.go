@@ -57,7 +57,7 @@ func (ts *turns) cancelReplaced(c *consumer) {
 
 // epochOf returns the epoch of a team's latest turn.
 func (ts *turns) epochOf(key team) uint64 {
-	info, _ := ts.replica.State.Stream(key.stream, key.name)
+	info, _ := ts.replica.State.Streams().Info(key.stream, key.name)
 	return info.Turn
 }
 

@@ -21,7 +21,7 @@ func VerifyStreams(data string, states []log.State) (report streamfiles.Report, 
 		if err != nil {
 			return report, fmt.Errorf("checkpoint of group %d: %w", s.Group, err)
 		}
-		report.Verify(data, s.Group, state.Streams(), state.Applied(), s.Outdated)
+		report.Verify(data, s.Group, state.Streams().Segments(), state.Applied(), s.Outdated)
 	}
 	return report, nil
 }
