@@ -87,7 +87,7 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 	checkpoints := raftgroup.NewCheckpointer(raftgroup.CheckpointConfig{
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
 		AllPresent: func() bool { return b.cluster.Peers.ReachesAllOf(g) },
-		// Release 0.5.0 must be able to read the topology's head. It then refuses the data, and names their level.
+		// Every release must be able to read the topology's head, so that it can name the level of data that it refuses.
 		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.TermHistoryLevel },
 	})
 	if err := b.cluster.Elections.AddGroup(l, checkpoints); err != nil {
@@ -101,7 +101,7 @@ func (b *Broker) newEndpoint(source *certificates.Source, transition *backbone.T
 	c := b.config.backboneConfig(source)
 	c.Transition = transition
 	c.Answer = func(ctx context.Context, request []byte) []byte { return b.member.Answer(ctx, request) }
-	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // Release 0.1.0 would never answer, and stay unnoticed.
+	c.Detours = func() bool { return b.metadata.FormatLevel() >= 1 } // A broker of level 0 would never answer, and stay unnoticed.
 	if c.NATS != "" {
 		c.Exceptions = membership.NewExceptions(b.config.dataDirectory(), c, func() *membership.Member { return b.member })
 	}

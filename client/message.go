@@ -41,7 +41,7 @@ type Message struct {
 	TTL time.Duration
 	// Delay is how long the message waits before it is routed, at most 47 days. The delay is rounded
 	// up by less than 1/64 of its value, and can't be combined with TTL or DeduplicationKey. Delay works
-	// with every broker. With MirrorMQ 0.3.0 or later, prefer DeliverAfter.
+	// with every broker. With MirrorMQ, prefer DeliverAfter.
 	//
 	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, and arrives as a
 	// dead letter from that queue (header x-death). The client declares the queue, and the broker

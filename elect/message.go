@@ -62,7 +62,6 @@ const (
 	kindBeats    = 'b'
 	kindMessages = 'm'
 	// kindQuiescentBeats marks a datagram of beats (heartbeats) in which each beat has an extra byte.
-	// MirrorMQ 0.1.0 can't read such datagrams.
 	kindQuiescentBeats = 'q'
 
 	maxName   = 255

@@ -127,7 +127,6 @@
 //	"MQEND" 0 0 1 | incarnation 8 | sequence 8 | crc32c 4
 //
 // All records before that sequence were synced. synced_end.go says who writes the slots, and when.
-// Releases up to 0.5.0 ignore the file. It stays true beside them, because sequences only grow.
 //
 // # Torn tails and damage
 //

@@ -27,7 +27,7 @@ import (
 // Forget is atomic, even after a crash or an error. The caller may retry after an error, unless the
 // log has stopped. Forget waits for the disk, and takes O(entries) time.
 //
-// Version 0.1.0 can't read the result, so the cluster's format level must be at least 1.
+// The cluster's format level must be at least 1.
 //
 // REQUIRES: until Forget returns, nothing is appended to the group and no checkpoint of the group is
 // written.

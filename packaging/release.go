@@ -21,7 +21,7 @@ type release struct {
 	setVersion string
 	prebuilt   string // path of a prebuilt program to package, if any
 
-	version  string // such as 0.2.0
+	version  string // such as 0.8.0
 	revision string // the commit, or "" if unknown
 	time     time.Time
 	programs []program

@@ -15,7 +15,6 @@ import (
 type Question struct {
 	Request []byte
 	// To is for external NATS only. If it is set, the request goes to all brokers with these names, in any cluster.
-	// Releases up to 0.6.0 don't get such a request.
 	To []string
 	// RepeatAfter is the silence after which the request is sent again. A broker that works on its answer
 	// sends a sign of life twice a second.

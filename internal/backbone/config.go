@@ -102,16 +102,13 @@ type Config struct {
 	Compresses bool
 	// Detours reports whether all brokers can relay frames around a cut route. It is called
 	// periodically. Default: false. External NATS does its own routing and never uses detours.
-	// A broker that runs version 0.1.0 ignores hellos (the periodic frames that show that a broker is
-	// alive) if they offer detours. Such a broker can therefore come up as a peer only while Detours
-	// returns false.
 	Detours func() bool
 	// Beat, if set, returns a payload to attach to hellos, or nil. Peers that are up receive it as a
 	// datagram of the class Beats. The membership goroutine calls it for each round of hellos.
 	Beat func() []byte
 	// Watched returns the peers whose hellos this broker needs ten times a second. With the others it may
-	// form quiet pairs (see quiet.go). The watching pairs must connect all brokers, and must include
-	// those of release 0.4.0. The membership goroutine calls Watched at each tick. Default: not enabled.
+	// form quiet pairs (see quiet.go). The watching pairs must connect all brokers. The membership goroutine calls
+	// Watched at each tick. Default: not enabled.
 	// External NATS has no quiet pairs, because only a hello reveals a killed broker there.
 	Watched func() (names []string, enabled bool)
 	// Silence is how long a peer may send nothing before it counts as down. On a busy machine it is

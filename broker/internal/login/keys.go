@@ -70,7 +70,7 @@ func openKeys(stopping context.Context, config *loginconf.Tokens, client *http.C
 		if err != nil {
 			return k, fmt.Errorf("logins: auth_oauth2.signing_keys.%s: %w", id, err)
 		}
-		if err := k.add(id, text); errors.Is(err, errShortSecret) { // Release 0.4.0 starts with such a file.
+		if err := k.add(id, text); errors.Is(err, errShortSecret) { // Such a file must not prevent the start.
 			log.Warn("a key for tokens is skipped", "file", path, "err", err)
 		} else if err != nil {
 			return k, fmt.Errorf("logins: auth_oauth2.signing_keys.%s: %s: %w", id, path, err)

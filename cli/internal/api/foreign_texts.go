@@ -9,7 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// reasons gives kinds to the answers of RabbitMQ, and of our releases before 0.5.0, which send none. It has only the
+// reasons gives kinds to the answers of RabbitMQ, which sends none. It has only the
 // kinds that a command reads. Each pattern is anchored, because the rest of a reason quotes names. The first row
 // that fits wins.
 var reasons = []struct {

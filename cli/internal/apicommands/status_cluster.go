@@ -76,7 +76,7 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	return p.Err
 }
 
-// releases returns each release with the brokers that run it: "0.3.0 (b1 b2)". A broker that
+// releases returns each release with the brokers that run it: "0.8.0 (b1 b2)". A broker that
 // doesn't respond is listed under "unknown".
 func releases(v *apitypes.Cluster, nodes []apitypes.Node) (list []string) {
 	versions, brokers := make(map[string]string), make(map[string][]string)

@@ -3,7 +3,7 @@
 //
 // A URL that already names the wanted protocol is used as it is. For any other URL, the package asks
 // the broker for its ports, without a login: AMQP's handshake holds them, and so does GET /ports.
-// RabbitMQ and MirrorMQ 0.2.0 tell neither, so the convention that 5672 goes with 15672 is the
+// RabbitMQ tells neither, so the convention that 5672 goes with 15672 is the
 // fallback. Three rules hold for every URL that the package finds:
 //
 //   - It has the host that the user named. Only the port and the scheme change.

@@ -150,8 +150,8 @@ func (a Address) candidates(want Protocol, ports map[string]int, failure *NotFou
 	return slices.CompactFunc(list, func(a, b Address) bool { return a.String() == b.String() })
 }
 
-// listedPorts reads the ports from the overview of RabbitMQ or MirrorMQ 0.2.0. It returns nothing if
-// the ports are mapped, because these brokers can't prove that another port is theirs.
+// listedPorts reads the ports from the overview of RabbitMQ. It returns nothing if
+// the ports are mapped, because RabbitMQ can't prove that another port is its own.
 func (a Address) listedPorts(ctx context.Context) (map[string]int, error) {
 	var overview struct {
 		Node      string              `json:"node"`

@@ -33,8 +33,7 @@ var errForeign = errors.New("it answers neither as AMQP nor as HTTP")
 // errLoginRefused is returned when an HTTP API refuses a login.
 var errLoginRefused = errors.New("it refuses the login")
 
-// greeting is what a listener tells a client that has not logged in. RabbitMQ and MirrorMQ 0.2.0 tell
-// no ports.
+// greeting is what a listener tells a client that has not logged in. RabbitMQ tells no ports.
 type greeting struct {
 	apitypes.Ports
 	protocol Protocol

@@ -35,7 +35,7 @@ func streamLists() []command {
 	}
 }
 
-// listStreamConnections keeps the default columns and the formatter of release 0.4.0, which scripts may read.
+// listStreamConnections must keep its default columns and its formatter, because scripts may read them.
 func listStreamConnections(ctx context.Context, x *ctl, args []string) error {
 	own := parseColumns("connection_name=client_properties.connection_name conn_name=name connection_state=state heartbeat=timeout subscriptions")
 	return listOf(append(own, connectionColumns...), "connection_name conn_name", fetchStreamConnections)(ctx, x, args)

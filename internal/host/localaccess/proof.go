@@ -50,7 +50,7 @@ func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil || a.Key == "" { // A broker of version 0.2.0 has no key, and may still be running during an upgrade.
+	if err != nil || a.Key == "" { // A file without a key allows no proof.
 		return conn, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })

@@ -18,7 +18,7 @@ type Cluster struct {
 	Groups     []ClusterGroup `json:"groups"`
 	Promotions []Promotion    `json:"promotions"` // changes of groups' leaders, newest first
 
-	// Replicas is how many brokers should have each queue group. Versions before 0.3.0 omit the field.
+	// Replicas is how many brokers should have each queue group.
 	Replicas int `json:"copies,omitempty"`
 	// RebalancesLeft counts the replicas of queue groups that must still move to balance the cluster.
 	RebalancesLeft int `json:"moves_left"`
@@ -88,8 +88,7 @@ type Broker struct {
 	ClockAhead int64 `json:"clock_ahead,omitempty"`
 	// Alarm says why this broker blocks publishers cluster-wide, such as "low on disk". See also Health.SitsOut.
 	Alarm Alarm `json:"alarm,omitempty"`
-	// AlarmKinds lists the causes in Alarm as fixed words, for programs that read the JSON. Releases before 0.5.0
-	// omit the field.
+	// AlarmKinds lists the causes in Alarm as fixed words, for programs that read the JSON.
 	AlarmKinds []AlarmKind `json:"alarm_kinds,omitempty"`
 }
 
@@ -123,7 +122,7 @@ type Mirror struct {
 	Lag    uint64 `json:"lag"`    // the leader's entries after Match
 	Heard  bool   `json:"heard"`  // the mirror responded recently
 	Behind bool   `json:"behind"` // the mirror needs discarded entries, so it waits for a checkpoint
-	// Learner is set while a new replica has no vote. Releases before 0.5.0 omit the field.
+	// Learner is set while a new replica has no vote.
 	Learner bool `json:"learner,omitempty"`
 }
 

@@ -20,7 +20,7 @@
 //	     5 broken    text: why the backup failed; written instead of the end section
 //	     6 stream    a chunks.Part: some chunks of a stream, or its stored offsets and producers.
 //	                 These sections precede all messages, and don't count in the end section.
-//	                 A gap is a part for messages that no running replica had; release 0.4.0 refuses it
+//	                 A gap is a part for messages that no running replica had.
 //	   128 BCC       size(v) | entry.Keys, for each message of the next section;
 //	                 written only if one of these messages has BCC keys
 //	   129 MQTT      { vhost size(v) | vhost | 0(1) and a mqttstate.Change, or 1(1) and a mqttstate.Retained }…;

@@ -66,7 +66,7 @@ func (r *reader) term(key string, parse func(erlang.Term) error) {
 		case slices.Contains(variables, name):
 		case isWord(name):
 			err = fmt.Errorf("there is no variable %s: want one of %s", name, strings.Join(variables, ", "))
-		default: // Release 0.4.0 starts with such a query.
+		default: // Such a query must not prevent the start.
 			r.Note(key, setting.Differs, fmt.Sprintf("there is no variable %q, so the part of the query that uses it allows nothing", name))
 		}
 	}

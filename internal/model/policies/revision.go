@@ -52,8 +52,7 @@ func (p *Policy) HasFormerRules() bool {
 }
 
 // Revise gives the new rules to a policy that a user has just written. It sets the flag Revised only if the policy has
-// a setting whose rules differ. For other policies the flag would change nothing. But release 0.3.0 doesn't know the
-// flag, and can't read a backup in which it is set.
+// a setting whose rules differ. For other policies the flag would change nothing.
 func (p *Policy) Revise() {
 	p.Revised = p.Revised || p.HasFormerRules()
 }

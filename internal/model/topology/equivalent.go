@@ -11,7 +11,7 @@ import (
 
 // IgnoredArguments returns the arguments whose new values a redeclaration ignores, so that the caller can warn of
 // them. The checks below don't compare some arguments, such as x-consumer-timeout, because an error would break
-// programs that work with RabbitMQ or with release 0.2.0. If a redeclaration adds or changes such an argument, it
+// programs that work with RabbitMQ. If a redeclaration adds or changes such an argument, it
 // succeeds, but the queue or exchange keeps its old value. catalogue.WarnedOf lists the arguments that get the
 // warning.
 func IgnoredArguments(existing, wanted amqp.Table) (names []string) {

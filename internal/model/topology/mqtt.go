@@ -155,10 +155,10 @@ func (d *mqttSnapshot) checkpoint(w *checkpointWriter) {
 	for _, s := range slices.SortedFunc(slices.Values(d.sessions), byClient) {
 		// A session is stored as the change that creates it. Parts selects the fields that are encoded.
 		c := mqttstate.Change{Parts: mqttstate.AllParts, Session: *s}
-		if s.Login == (mqttstate.Login{}) { // Omit an empty login, because release 0.4.0 can't read logins.
+		if s.Login == (mqttstate.Login{}) { // Empty parts are left out.
 			c.Parts &^= mqttstate.LoginPart
 		}
-		if s.Departure == "" { // Likewise, release 0.5.0 can't read why a client has left.
+		if s.Departure == "" {
 			c.Parts &^= mqttstate.DeparturePart
 		}
 		w.record(AppendChangeSession(w.op, d.vhost, &c))

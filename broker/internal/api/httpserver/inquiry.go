@@ -33,8 +33,7 @@ type question struct {
 	Reason       string          // the header X-Reason
 	Address      string          `json:",omitempty"` // of the user
 	Body         json.RawMessage `json:",omitempty"`
-	// Identity is set unless the topology alone knows the user. User is then nobody, so that a broker
-	// of release 0.3.0 can't take the user for its own of that name.
+	// Identity is set unless the topology alone knows the user. User is then nobody.
 	Identity json.RawMessage `json:",omitempty"`
 }
 

@@ -24,7 +24,7 @@ import (
 func sign(key string, u *users.User, epoch uint64, ends int64) []byte {
 	mac := hmac.New(sha256.New, []byte(key))
 	signed := []any{"session", []byte(u.Name), ends, u.PasswordHash, u.Hashing, u.Tags}
-	if epoch > 0 { // Brokers of release 0.2.0 sign without the epoch.
+	if epoch > 0 { // All brokers sign the epoch 0 by leaving it out.
 		signed = append(signed, epoch)
 	}
 	text, _ := json.Marshal(signed) // Texts, bytes and numbers always have an encoding.

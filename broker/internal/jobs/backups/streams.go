@@ -112,7 +112,7 @@ func (e *enqueuer) finishStreams(jump uint64) error {
 		if err != nil {
 			return err
 		}
-		if to.next > 0 && info.Next != to.next { // A leader of release 0.4.0 doesn't repeat a refusal.
+		if to.next > 0 && info.Next != to.next { // The stream must end where the restore has left it.
 			return disturbed(to.Queue)
 		}
 		if err := e.checkRetention(id, info.Messages()); err != nil {

@@ -27,7 +27,7 @@ import (
 //	three lists    exchanges, queues and exclusive queues: a count, and texts
 //	headers        one text, which holds a text for each name and each value
 //	body           one text
-//	further texts  correlation id, traceparent and client id; release 0.5.0 neither writes nor reads them
+//	further texts  correlation id, traceparent and client id; absent in the records of release 0.5.0
 //
 // A later release may append fields.
 

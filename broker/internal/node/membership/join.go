@@ -29,8 +29,8 @@ type joinRequest struct {
 	Backbone string `json:"backbone"`
 	// Identity is the incarnation (the id) of the sender's data directory.
 	Identity uint64 `json:"identity"`
-	// Standby replaces Identity if the sender joins as a standby. A mere flag would be unsafe: release 0.5.0 knows no
-	// standbys, so it would ignore the flag and admit the sender as a voter. But it refuses a request without Identity.
+	// Standby replaces Identity if the sender joins as a standby. A mere flag would be unsafe: a broker that doesn't
+	// know the flag would admit the sender as a voter. But every broker refuses a request without an id.
 	Standby uint64 `json:"standby,omitempty"`
 	// Level is the highest format level that the sender reads.
 	Level uint64 `json:"level"`
@@ -41,10 +41,10 @@ type joinRequest struct {
 	// was removed. In that case, all other fields except Name, Cluster and Next are ignored.
 	Member uint64 `json:"member,omitempty"`
 	// Cluster is the id of such a sender's cluster. A promoted standby knows that id, even if it has never heard of
-	// the sender, which may have joined later. Release 0.6.0 ignores it.
+	// the sender, which may have joined later.
 	Cluster uint64 `json:"cluster,omitempty"`
 	// Next is set if the sender also asks whether it has missed a join. It is the number that the next joining
-	// broker would get according to the sender's member list, and grows with each join. Release 0.5.0 ignores it.
+	// broker would get according to the sender's member list, and grows with each join.
 	Next uint64 `json:"next,omitempty"`
 	// Founders holds the sender's list of brokers if the request is only a survey. A survey also sets Name, and
 	// sets Member to noMember. An empty broker's survey has its Identity too.
@@ -74,7 +74,7 @@ type joinAnswer struct {
 	Members *memberlist.Members `json:"members,omitempty"`
 	// Refusal says why the broker can't join.
 	Refusal string `json:"refusal,omitempty"`
-	// Level is the highest format level that the refusing broker reads. Release 0.5.0 omits it.
+	// Level is the highest format level that the refusing broker reads.
 	Level uint64 `json:"level,omitempty"`
 	// Removed is true if the requester was removed from the cluster. Lost is true if the cluster was
 	// recovered without the requester.

@@ -31,9 +31,8 @@ const (
 	// lookupTimeout bounds the lookup of Founding.Service, and maxAsked the number of its addresses.
 	lookupTimeout = 2 * time.Second
 	maxAsked      = 64
-	// noMember is a raft id that no broker has. A survey carries it for the sake of releases up to 0.4.0, which
-	// know no surveys. They take the request for the question whether that member was removed, and decline it.
-	// Without an id, they would take it for a join, and add the sender.
+	// noMember is a raft id that no broker has. A survey carries it, so that no broker takes the request for a join,
+	// and adds the sender.
 	noMember = 1<<64 - 1
 )
 

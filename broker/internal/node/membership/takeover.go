@@ -90,7 +90,7 @@ func (l *Endpoint) isUnrelated(own, other *memberlist.Members) bool {
 }
 
 // endLost stops this broker, because a new cluster has taken the place of this broker's cluster. The argument is
-// the new cluster's member list, or nil if the answer came from release 0.5.0. If that list records a takeover of
+// the new cluster's member list, or nil if the answer has none. If that list records a takeover of
 // this broker's cluster, a standby was promoted. Otherwise whyLost gives the reason.
 func (m *Member) endLost(successor *memberlist.Members) {
 	if successor != nil && successor.Takeover.Of(m.Layout.Members().Cluster) != nil {

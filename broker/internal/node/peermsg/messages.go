@@ -25,7 +25,7 @@ type Status struct {
 	// Alarm is the reason why the sender blocks publishers, or "".
 	Alarm string
 	// IsDiskNearlyFull says that the sender has used up much of the space that was left when its disk alarm began.
-	// It has no meaning without a disk alarm. Releases up to 0.6.0 ignore it.
+	// It has no meaning without a disk alarm.
 	IsDiskNearlyFull bool
 	// Sent is the sender's wall clock, in Unix milliseconds.
 	Sent int64

@@ -180,7 +180,7 @@ func (s *Statuses) AnnounceToAll() {
 // Receive handles another broker's status announcement.
 func (s *Statuses) Receive(from string, m peermsg.Status) {
 	alarm := apitypes.Alarm(m.Alarm)
-	if m.Sent != 0 && !s.peers.IsWiped(from) { // Release 0.1.0 sends no time, and another cluster has its own.
+	if m.Sent != 0 && !s.peers.IsWiped(from) { // Another cluster has its own time.
 		s.clock.Hear(from, clustertime.Reading{Wall: m.Sent * int64(time.Millisecond), Era: m.Era, Time: m.Time, Guess: m.Guess})
 	}
 	s.setUses(from, m.Uses)

@@ -17,9 +17,7 @@ import (
 //	8,192 to 36,860    the session's own queue
 //	36,861 to 65,529   the session's shared queues, in equal parts
 //
-// Brokers of consecutive releases must agree on these numbers. Release 0.4.0 counts each connection's ids from 1. A
-// client may acknowledge such a low id after it has reconnected to a newer broker. If the id fell into a queue's
-// range there, it could settle the wrong message. So the lowest ids are the spare ones.
+// Brokers of consecutive releases must agree on these numbers.
 const (
 	// spareIDs exceeds the number of flights (unacknowledged messages) that a session can have, so freeID always finds an id.
 	spareIDs  = 8191

@@ -92,10 +92,6 @@ func (s *subscription) refuses(m *message) bool { return s.refusal(m) != nil }
 
 // isNoLocal reports whether the client must not get its own messages back. A bridge, which is another broker that
 // connects as a client, gets them back only through a shared subscription.
-//
-// It would be simpler to set the option No Local in a bridge's subscriptions. But the session stores the options, and
-// a broker of release 0.4.0 may resume it. That release would take every message for the bridge's own, and send the
-// bridge nothing.
 func (s *subscription) isNoLocal() bool {
 	return s.Options.NoLocal() || (s.conn.isBridge && !s.isShared)
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // A shovel converts messages by the rules of package convert. This file passes the libraries' messages
-// through that package, and adds what programs expect of a shovel since release 0.3.0.
+// through that package, and adds what programs expect of a shovel.
 const (
 	appIDAnnotation = "x-basic-app-id"
 	groupHeader     = "x-group-id"

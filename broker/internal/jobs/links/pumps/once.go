@@ -39,7 +39,7 @@ type once struct {
 	// scope holds the link's identity and its destination. A group detects duplicates across all its
 	// queues, so a message that goes to another destination needs another producer.
 	scope string
-	// checksums is nil if the destination takes none. A broker of release 0.4.0 would store the header.
+	// checksums is nil if the destination takes none, and would store the header.
 	checksums *checksummer
 	// These fields belong to the last message, and are kept for the next one.
 	origin   string
