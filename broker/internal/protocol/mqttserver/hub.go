@@ -169,13 +169,13 @@ func (c *connection) leaveHub(ctx context.Context) {
 	if wasLast := c.server.hubs.leave(h, c); wasLast {
 		c.WaitFor(func() { close(h.unused) })
 	} else {
-		c.WaitFor(func() { c.unsubscribeAll(ctx, h) })
+		c.WaitFor(func() { h.unsubscribeAll(ctx, c) })
 	}
 }
 
-// unsubscribeAll ends the subscriptions of a hub's former member. It unbinds in the background, so that the client's
+// unsubscribeAll ends the subscriptions of a former member. It unbinds in the background, so that the client's
 // will is not delayed.
-func (c *connection) unsubscribeAll(ctx context.Context, h *hub) {
+func (h *hub) unsubscribeAll(ctx context.Context, c *connection) {
 	var unused []*hubBinding
 	for _, s := range c.subscriptions {
 		unused = append(unused, h.forget(s))
