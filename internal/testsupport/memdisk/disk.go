@@ -54,6 +54,8 @@ type Disk struct {
 	free   int64           // bytes
 	counts Counts
 
+	written int64 // see Written
+
 	syncTime  func() time.Duration
 	hangs     int // the calls of Hang that are not mended yet
 	failsSync bool
@@ -100,6 +102,14 @@ func (d *Disk) tear(n *node) {
 		d.counts.TornFiles++
 	}
 	d.account(n)
+}
+
+// Written returns the number of bytes in all writes so far. It leaves out the writes of nothing but zeros: a log
+// prepares its files with those, in large steps that would blur a short count.
+func (d *Disk) Written() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.written
 }
 
 // SetSyncTime makes each sync sleep for the time that the function returns, in the bubble of the sync's caller.

@@ -1,6 +1,7 @@
 package memdisk
 
 import (
+	"bytes"
 	"io"
 	"io/fs"
 	"os"
@@ -120,6 +121,9 @@ func (f *file) write(b []byte, at *int64) (n int, err error) {
 		end, err := f.mount.disk.fit(f.node, *at+int64(len(b)))
 		n = int(max(end-*at, 0))
 		f.node.content.write(step, b[:n], *at)
+		if bytes.Count(b[:n], []byte{0}) < n {
+			f.mount.disk.written += int64(n)
+		}
 		*at += int64(n)
 		return err
 	})

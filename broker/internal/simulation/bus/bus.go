@@ -34,6 +34,7 @@ type Bus struct {
 	members []*conn    // the open connections of backbones
 	asks    int        // numbers the subjects of replies
 	tap     func(Message)
+	traffic Traffic
 }
 
 // New returns a bus without brokers.

@@ -45,6 +45,7 @@ func (c *conn) Publish(subject, reply string, frame []byte) {
 	reached := false
 	for _, r := range c.routes {
 		if matches(r.to.Subject, subject) {
+			r.count(frame)
 			r.show(frame)
 			own := bytes.Clone(frame)
 			r.send(func() { r.to.Receive(own) })

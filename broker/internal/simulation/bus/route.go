@@ -23,6 +23,7 @@ type route struct {
 	inFlight int
 	closed   bool
 	breaksAt time.Duration // the world's time; 0 unless the route is stalled
+	lastSent time.Time     // by the sender's clock
 }
 
 // openRoute returns the direction from a to b.

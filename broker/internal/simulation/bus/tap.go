@@ -2,6 +2,7 @@ package bus
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
@@ -28,6 +29,27 @@ func (b *Bus) Tap(see func(Message)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tap = see
+}
+
+// Traffic sums up the frames between all brokers, with their keepalives. The frames that take one route at
+// one instant count as one packet.
+type Traffic struct{ Packets, Bytes int }
+
+// Traffic returns the sums so far.
+func (b *Bus) Traffic() Traffic {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.traffic
+}
+
+// count requires Bus.mu.
+func (r *route) count(frame []byte) {
+	traffic := &r.from.bus.traffic
+	traffic.Bytes += len(frame)
+	if now := time.Now(); !now.Equal(r.lastSent) {
+		r.lastSent = now
+		traffic.Packets++
+	}
 }
 
 // show requires Bus.mu.
