@@ -9,7 +9,7 @@ BINARY := mirrormq
 export MIRRORMQ ?= $(CURDIR)/$(BINARY)
 # make run: the data directory.
 DATA ?= data
-# More flags for run, stress, bench, no-worse, and for a suite or a measurement.
+# More flags for run, stress, costs, bench, no-worse, and for a suite or a measurement.
 ARGS ?=
 # make no-worse: the paths of the builds to compare with, separated by blanks. Default: a build of LAST_RELEASE.
 OLD ?=
@@ -42,7 +42,7 @@ $(error MirrorMQ needs Go $(GO_NEEDED) or newer, and found $(GO_FOUND). Install 
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run build test check lint generate stress suite measure sim histories upgrade released bench no-worse page manual benchmarks benchmark-page packages release vulnerabilities clean
+.PHONY: help run build test check lint generate costs stress suite measure sim histories upgrade released bench no-worse page manual benchmarks benchmark-page packages release vulnerabilities clean
 
 help:
 	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } /^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -68,7 +68,7 @@ LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSame
 QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
 
 # The tests and the checks share the build cache of make build. make check runs vet.
-TESTING := test check stress suite sim upgrade
+TESTING := test check costs stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
 $(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(BUILD_FLAGS) -vet=off
 
@@ -96,6 +96,10 @@ lint: ## lint the nested Go modules, the scripts, the page and the workflows; AR
 generate: ## regenerate the generated code, the Kubernetes manifest, and the pages of commands, arguments, keys and metrics
 	$(GO) generate ./...
 	$(GO) test ./cli/command ./internal/model/catalogue ./internal/model/rabbitkeys ./broker/internal/api/metrics ./internal/systemtest/kubernetes -run TestTheReferenceIsCurrent -update
+
+# The gate runs the same test among the scenes.
+costs: ## compare allocations, fsyncs, bytes, packets and round trips with their records; ARGS=-sim.record records them
+	$(GOTEST) -count=1 $(QUICK_TOOLS) ./broker/internal/simulation -run TheCostsAreAsRecorded $(ARGS)
 
 page: ## build the operators' page, which is committed (needs npm)
 	npm --prefix broker/internal/api/page/web ci
@@ -142,8 +146,8 @@ benchmark-page: ## write those tables and the chart again, from the results in d
 	$(GO) run ./bench/tables
 
 # All builds run from fresh copies, because the number of a binary's resident pages depends on the page cache.
-# The verdict shows those pages, but doesn't judge them. docs/contributing/performance.md tells how long it takes.
-no-worse: build ## fail if this build is slower or costs more than the last release, or the builds at OLD
+# The verdict shows those pages, but doesn't judge them. The time limit leaves three minutes for the builds.
+no-worse: build ## fail if this build is over a tenth slower than the last release, or the builds at OLD; takes up to 15 minutes
 	@copies=$$(mktemp -d); trap 'rm -rf "$$copies"' EXIT; cp $(BINARY) "$$copies/new" || exit; n=0; against=; \
 	if [ -z "$(OLD)" ]; then \
 		git archive --prefix source/ $(LAST_RELEASE) | tar -x -C "$$copies" || exit; \
@@ -154,7 +158,7 @@ no-worse: build ## fail if this build is slower or costs more than the last rele
 		against=$${against:+$$against,}old$$n=$$copies/old$$n; \
 	done; \
 	bench/override "$$copies/new" bench compare --against "$$against" --no-worse --driver lean \
-	--scenario typical,one-broker,cluster,steady,light,typical-100,round-trips,idle $(ARGS)
+	--scenario typical-100,one-broker,cluster,typical --time-limit 12m $(ARGS)
 
 ##@ Releases
 

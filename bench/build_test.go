@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -92,6 +91,7 @@ func TestNoWorseNeedsABuildAndRounds(t *testing.T) {
 		{"--against " + old + " --no-worse --rounds 9 --max-rounds 8", roundLimits{}},
 		{"--against " + old + " --no-worse --rounds 5 --max-rounds 5", roundLimits{}},
 		{"--against " + old + " --no-worse --rounds 4", roundLimits{}},
+		{"--against " + old + " --no-worse --time-limit -1s", roundLimits{}},
 		{"--against null --no-worse", roundLimits{}},
 	} {
 		var rounds roundLimits
@@ -142,21 +142,24 @@ func TestRoundsAreAddedOnlyWhileAFigureIsUndecided(t *testing.T) {
 		worse      bool
 		lastOutput string
 	}{
-		"clearly the same": {100, []time.Duration{990, 1010}, 6, false, "verdict: no worse (figures: 2 passed, 0 failed, 0 undecided, 1 unknown)"},
-		"clearly worse":    {100, []time.Duration{1090, 1110}, 14, true, "verdict: WORSE (figures: 1 passed, 1 failed, 0 undecided, 1 unknown)"},
+		"clearly the same": {100, []time.Duration{990, 1010}, 6, false, "verdict: no worse (figures: 2 passed, 0 likely, 0 failed, 0 undecided, 1 unknown)"},
+		"clearly worse":    {100, []time.Duration{1190, 1210}, 10, true, "verdict: WORSE (figures: 1 passed, 0 likely, 1 failed, 0 undecided, 1 unknown)"},
 		"a failure ends the rounds for the other figures": {
-			50, []time.Duration{800, 1250}, 14, true, "verdict: WORSE (figures: 0 passed, 1 failed, 1 undecided, 1 unknown)",
+			50, []time.Duration{800, 1250}, 10, true, "verdict: WORSE (figures: 0 passed, 1 likely, 1 failed, 0 undecided, 1 unknown)",
 		},
-		"too noisy": {
+		"noisy, with an estimate that meets the bound": {
 			100, []time.Duration{800, 1250, 2000, 500}, 30, false,
-			"undecided: cluster (old): broker CPU µs/msg is 1.000 times as much (0.632 to 1.265 in 30 rounds), must be at most 1.03\n" +
+			"likely: cluster (old): broker CPU µs/msg is 1.000 times as much (0.791 to 1.265 in 30 rounds), must be at most 1.10\n" +
 				"not known: cluster (old): allocations/msg was not measured\n" +
-				"verdict: UNDECIDED (figures: 1 passed, 0 failed, 1 undecided, 1 unknown)",
+				"verdict: no worse (figures: 1 passed, 1 likely, 0 failed, 0 undecided, 1 unknown)",
+		},
+		"noisy, with an estimate that misses it": {
+			100, []time.Duration{960, 1500, 2400, 600}, 30, false, "verdict: UNDECIDED (figures: 1 passed, 0 likely, 0 failed, 1 undecided, 1 unknown)",
 		},
 	} {
 		var out strings.Builder
 		comparison := report.Comparison{Scenario: "cluster", Reports: make([][]report.Report, 2)}
-		needs, done := roundLimits{5, 30}.needs(peers, &out), 0
+		needs, done := roundLimits{5, 30}.needs(peers, timeLimit{}, &out), 0
 		for ; needs(comparison, done); done++ {
 			comparison.Reports[0] = append(comparison.Reports[0], round("new", c.messages, c.cpu[done%len(c.cpu)]))
 			comparison.Reports[1] = append(comparison.Reports[1], round("old", 100, 1000))
@@ -166,20 +169,6 @@ func TestRoundsAreAddedOnlyWhileAFigureIsUndecided(t *testing.T) {
 			t.Errorf("%s: got %d rounds and error %v, want %d rounds, worse=%v and %q at the end of\n%s", name, done, err, c.rounds, c.worse, c.lastOutput, &out)
 		}
 	}
-}
-
-func TestScenariosThatFailOnlyTogetherFailTheRun(t *testing.T) {
-	peers := []Peer{mirrorMQ(launch.MirrorMQ{Label: "new"}), mirrorMQ(launch.MirrorMQ{Label: "old"})}
-	rounds := func(cpu time.Duration) []report.Report { // They are too few to fail one scenario.
-		return slices.Repeat([]report.Report{{Broker: "old", Measured: time.Second, Confirmed: 100, BrokerCPU: cpu}}, report.RoundsToPass)
-	}
-	reports := [][]report.Report{rounds(2 * time.Second), rounds(time.Second)}
-	var out strings.Builder
-	err := judge(&out, peers, []report.Comparison{{Scenario: "cluster", Reports: reports}, {Scenario: "steady", Reports: reports}}, 2)
-	if !errors.Is(err, report.ErrWorse) {
-		t.Errorf("got the error %v, want %v", err, report.ErrWorse)
-	}
-	testsupport.ExpectText(t, "the output", out.String(), "verdict: WORSE (figures: 2 passed, 1 failed, 2 undecided, 2 unknown)")
 }
 
 func TestARunThatEndsEarlyJudgesItsFinishedScenarios(t *testing.T) {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -56,6 +57,7 @@ func compareCommand(binary string) *cli.Command {
 			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", report.RoundsToPass), Usage: "number of rounds (A B, B A, …); --no-worse adds more while a figure is undecided"},
 			&cli.BoolFlag{Name: "no-worse", Usage: "fail if this build is worse than a build in --against NAME=PATH, and list the figures that are worse or undecided"},
 			&cli.IntFlag{Name: "max-rounds", Value: 30, Usage: fmt.Sprintf("with --no-worse, add no rounds beyond this number; a figure needs %d rounds to fail", report.RoundsToFail)},
+			&cli.DurationFlag{Name: "time-limit", DefaultText: "none", Usage: "fail if the run lasts this long; --no-worse adds only the rounds that fit"},
 			&cli.StringFlag{Name: "binary", Value: binary, DefaultText: "this program", Usage: "`PATH` of the mirrormq program to start"},
 			&cli.StringFlag{Name: "json", Usage: "write everything measured to this `FILE` (durations in nanoseconds, sizes in bytes)"},
 			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; the page needs no web server"},
@@ -103,15 +105,13 @@ func compareAction(c *cli.Context) error {
 			document.Versions[peer.Name()] = version
 		}
 	}
-	finished := 0
-	for _, s := range scenarios {
-		var comparison report.Comparison
-		comparison, err = compareWhile(c.Context, peers, c.String("dir"), s, rounds.needs(peers, c.App.Writer), c.App.Writer)
-		document.Comparisons = append(document.Comparisons, comparison)
-		if err != nil {
-			break
-		}
-		finished++
+	compare := func(ctx context.Context, s Named, share timeLimit) (report.Comparison, error) {
+		return compareWhile(ctx, peers, c.String("dir"), s, rounds.needs(peers, share, c.App.Writer), c.App.Writer)
+	}
+	document.Comparisons, err = playScenarios(c.Context, c.Duration("time-limit"), scenarios, compare)
+	finished := len(document.Comparisons)
+	if err != nil {
+		finished--
 	}
 	// Results from before a failure are still valid, so print, save and judge them.
 	err = errors.Join(err, publish(c, document))

@@ -16,9 +16,9 @@ import (
 func noWorseHelp() string {
 	return "With --no-worse, this build must keep these bounds, as ratios to the other build:\n" + report.Bounds() + ".\n" +
 		"A figure passes or fails once its confidence interval lies on one side of its bound. A\n" +
-		"scenario gets more rounds until all its figures pass, or one fails. After --max-rounds the\n" +
-		"rest are undecided, which doesn't fail the command. A figure also fails if it misses its\n" +
-		"bound in the rounds of all scenarios together. By default, these runs are short."
+		"scenario gets more rounds until all its figures pass, or one fails. Once --max-rounds or\n" +
+		"--time-limit ends the rounds, a figure also passes if its estimate meets the bound. The\n" +
+		"rest are undecided, which doesn't fail the command. By default, these runs are short."
 }
 
 // prepareForJudging sets the defaults of --no-worse. Many short runs decide sooner than a few long ones, because
@@ -49,6 +49,8 @@ func roundsOf(c *cli.Context, peers []Peer) (roundLimits, error) {
 	switch {
 	case least < 1:
 		return roundLimits{}, fmt.Errorf("bench: --rounds is %d, must be at least 1", least)
+	case c.Duration("time-limit") < 0:
+		return roundLimits{}, fmt.Errorf("bench: --time-limit is %v, must be at least 0", c.Duration("time-limit"))
 	case !c.Bool("no-worse") && c.IsSet("max-rounds"):
 		return roundLimits{}, errors.New("bench: --max-rounds needs --no-worse: use --rounds for a fixed number")
 	case !c.Bool("no-worse"):
@@ -66,11 +68,17 @@ func roundsOf(c *cli.Context, peers []Peer) (roundLimits, error) {
 	return roundLimits{least, max(least, most-most%2)}, nil // The verdicts use only an even number of rounds.
 }
 
-// needs returns the rule for another round. The rule tells w which figures an added round is for.
-func (l roundLimits) needs(peers []Peer, w io.Writer) needsRound {
+// needs returns the rule for another round of a scenario that begins now. The rule tells w which figures an added
+// round is for.
+func (l roundLimits) needs(peers []Peer, share timeLimit, w io.Writer) needsRound {
+	began := time.Now()
 	return func(c report.Comparison, done int) bool {
 		if done < l.least || done >= l.most {
 			return done < l.least
+		}
+		// Only pairs of rounds count. The time of a third round is the margin for a slow pair.
+		if done%2 == 0 && !share.allows(3*time.Since(began)/time.Duration(done)) {
+			return false
 		}
 		var open []string
 		for _, i := range otherBuilds(peers) {
@@ -96,9 +104,9 @@ func otherBuilds(peers []Peer) (indexes []int) {
 	return indexes
 }
 
-// judge checks in every scenario, and in all of them together, that our build is no worse than each other build. Its
-// last lines name the figures that have neither passed nor failed, and count all of them. The argument total is the
-// number of scenarios that were asked for, which is higher than that of the comparisons if an error has ended the run.
+// judge checks in every scenario that our build is no worse than each other build. Its last lines name the figures
+// that their intervals have not decided, and count all of them. The argument total is the number of scenarios that
+// were asked for, which is higher than that of the comparisons if an error has ended the run.
 func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (worse error) {
 	var summary strings.Builder
 	counts := map[report.Outcome]int{}
@@ -108,6 +116,8 @@ func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (
 			for _, v := range c.Verdicts(i) {
 				counts[v.Outcome]++
 				switch v.Outcome {
+				case report.Likely:
+					fmt.Fprintf(&summary, "likely: %s (%s): %s\n", c.Scenario, peers[i].Name(), v)
 				case report.Undecided:
 					fmt.Fprintf(&summary, "undecided: %s (%s): %s\n", c.Scenario, peers[i].Name(), v)
 				case report.NotKnown:
@@ -115,11 +125,6 @@ func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (
 				}
 			}
 		}
-	}
-	for _, i := range otherBuilds(peers) {
-		failed, err := report.NoWorseTogether(w, finished, i)
-		counts[report.Failed] += failed
-		worse = errors.Join(worse, err)
 	}
 	overall := "no worse"
 	switch {
@@ -130,7 +135,7 @@ func judge(w io.Writer, peers []Peer, finished []report.Comparison, total int) (
 	case counts[report.Undecided] > 0:
 		overall = "UNDECIDED"
 	}
-	_, err := fmt.Fprintf(w, "\n%sverdict: %s (figures: %d passed, %d failed, %d undecided, %d unknown)\n", &summary, overall,
-		counts[report.Passed], counts[report.Failed]+counts[report.NotMeasured], counts[report.Undecided], counts[report.NotKnown])
+	_, err := fmt.Fprintf(w, "\n%sverdict: %s (figures: %d passed, %d likely, %d failed, %d undecided, %d unknown)\n", &summary, overall,
+		counts[report.Passed], counts[report.Likely], counts[report.Failed]+counts[report.NotMeasured], counts[report.Undecided], counts[report.NotKnown])
 	return errors.Join(worse, err)
 }

@@ -19,10 +19,9 @@ type bound struct {
 	total string
 }
 
-// allocationNoise is the tolerance for allocations per message. Most allocations happen once per log
-// entry, and the number of messages in an entry depends on timing. On a quiet machine, the medians
-// of two identical builds differ by 0.4 %, and the results of single rounds differ by up to 3 %.
-const allocationNoise = 0.02
+// tenth is how much a build may lose in rate, CPU time and allocations. On a shared machine, a round's ratio scatters by
+// 10 to 20 %, so minutes can't show less. `make costs` finds smaller losses by counting.
+const tenth = 0.1
 
 // These are the largest ratios allowed for idle brokers. Idle brokers wake irregularly and use little
 // CPU, so their figures are noisy. The medians of two identical builds differed by 11 % in CPU time
@@ -45,12 +44,9 @@ const (
 	RoundTrips = "round-trips"
 )
 
-// These are the largest ratios allowed under light load. Waking threads and single fsyncs dominate
-// the figures there, and their cost varies more than that of the work itself (docs/contributing/performance.md).
-const (
-	lightCPUMost     = 1.1
-	lightLatencyMost = 1.2
-)
+// lightLatencyMost is the largest ratio allowed for a latency under light load. Waking threads and single fsyncs
+// dominate it, and their cost varies more than that of the work itself (docs/contributing/performance.md).
+const lightLatencyMost = 1.2
 
 // countMost is the largest ratio allowed for fsyncs, written bytes and packets. They are judged only under light
 // load, where a commit ends before the next message is due. Under more load, a faster build has smaller batches,
@@ -62,14 +58,14 @@ const tripsPlus = 0.25
 
 var (
 	bounds = []bound{
-		{key: "rate", least: 0.97},
-		{key: "cpu_us", most: 1.03},
-		{key: "allocations", most: 1 + allocationNoise, optional: true},
+		{key: "rate", least: 1 - tenth},
+		{key: "cpu_us", most: 1 + tenth},
+		{key: "allocations", most: 1 + tenth, optional: true},
 	}
 	// lightBounds apply to the scenarios Light and LightTypical. Their few messages don't give a steady p99.
 	lightBounds = []bound{
-		{key: "rate", least: 0.97},
-		{key: "cpu_us", most: lightCPUMost},
+		{key: "rate", least: 1 - tenth},
+		{key: "cpu_us", most: 1 + tenth},
 		{key: "confirm_p50_ms", most: lightLatencyMost},
 		{key: "end_p50_ms", most: lightLatencyMost},
 		{key: "fsyncs", most: countMost, optional: true},
@@ -123,10 +119,10 @@ func Bounds() string {
 	for _, b := range bounds {
 		all = append(all, figureOf(Figures, b.key).Name+" "+b.String())
 	}
-	return fmt.Sprintf("%s;\nin the scenarios %s and %s, CPU time %s, median latencies %s,\n"+
+	return fmt.Sprintf("%s;\nin the scenarios %s and %s, median latencies %s,\n"+
 		"and fsyncs, written bytes and packets between brokers %s;\nin the scenario %s, %s round trips for each step;\n"+
 		"for idle brokers, CPU time %s, and memory without the program's pages\n(also after a load) %s",
-		strings.Join(all, ", "), Light, LightTypical, lightBounds[1], lightBounds[2],
+		strings.Join(all, ", "), Light, LightTypical, lightBounds[2],
 		packetBound, RoundTrips, bound{plus: tripsPlus}, idleBounds[0], restedBound)
 }
 

@@ -60,12 +60,16 @@ type machine struct {
 
 var (
 	quiet = machine{scatter: 0.005, drift: 0.002}
-	noisy = machine{scatter: 0.025, drift: 0.01, stall: 0.7}
+	// A round's ratio scatters by 15 % here, as on a shared virtual machine.
+	shared = machine{scatter: 0.06, drift: 0.02, stall: 0.3}
 	// On this machine the bound is no help: almost half of the rounds miss it.
 	overloaded = machine{scatter: 0.2, drift: 0.05, stall: 1.5}
 )
 
-// play runs rounds (A B, B A, …) until the figure is decided, or for 30 rounds. Our build's true ratio is given.
+// fittingRounds is how many rounds a scenario of `make no-worse` gets if all are noisy.
+const fittingRounds = 14
+
+// play runs rounds (A B, B A, …) until the figure is decided, or for fittingRounds. Our build's true ratio is given.
 func (m machine) play(random *rand.Rand, b bound, ratio float64) Verdict {
 	var level float64
 	run := func() float64 {
@@ -79,7 +83,7 @@ func (m machine) play(random *rand.Rand, b bound, ratio float64) Verdict {
 	}
 	var samples []float64
 	var verdict Verdict
-	for len(samples) < 30 && verdict.Outcome == Undecided {
+	for len(samples) < fittingRounds && verdict.isOpen() {
 		a1, b1, b2, a2 := run(), run(), run(), run()
 		samples = append(samples, math.Log(ratio)+a1-b1, math.Log(ratio)+a2-b2)
 		verdict = b.look(samples)
@@ -87,41 +91,37 @@ func (m machine) play(random *rand.Rand, b bound, ratio float64) Verdict {
 	return verdict
 }
 
-// The trials are single figures. `make no-worse` has about 10 with bounds this tight, and 4 of them are CPU times.
+// The trials are single figures. `make no-worse` has about seven that are this noisy.
 func TestTheRisksOfAWholeRun(t *testing.T) {
-	cpu, rate := bound{most: 1.03}, bound{least: 0.97}
+	const trials = 1000
+	cpu, rate := bound{most: 1 + tenth}, bound{least: 1 - tenth}
 	type share struct{ least, most float64 }
 	for name, c := range map[string]struct {
 		machine        machine
 		bound          bound
 		ratio          float64
-		trials         int
-		passed, failed share
-		meanRounds     float64 // at most
+		passed, failed share // A likely figure counts as passed.
 	}{
-		"a copy on a quiet machine":         {quiet, cpu, 1, 500, share{1, 1}, share{0, 0}, 7},
-		"a copy on a noisy machine":         {noisy, cpu, 1, 1000, share{0.5, 1}, share{0, 0}, 22},
-		"a copy's rate on a noisy machine":  {noisy, rate, 1, 500, share{0.5, 1}, share{0, 0}, 22},
-		"a copy on an overloaded machine":   {overloaded, cpu, 1, 2000, share{0, 0.2}, share{0, 0.0005}, 30},
-		"a build just at the bound":         {noisy, cpu, 1.03, 1000, share{0, 0.08}, share{0, 0.002}, 30},
-		"a tenth more on a quiet machine":   {quiet, cpu, 1.1, 500, share{0, 0}, share{1, 1}, 15},
-		"a tenth more on a noisy machine":   {noisy, cpu, 1.1, 500, share{0, 0}, share{0.6, 1}, 25},
-		"a tenth slower on a noisy machine": {noisy, rate, 0.9, 500, share{0, 0}, share{0.6, 1}, 25},
-		"twice the fsyncs on a noisy one":   {noisy, bound{most: countMost}, 2, 500, share{0, 0}, share{1, 1}, 16},
-		"a tenth more on an overloaded one": {overloaded, cpu, 1.1, 500, share{0, 0.05}, share{0, 0.05}, 30},
+		"a copy on a quiet machine":          {quiet, cpu, 1, share{1, 1}, share{0, 0}},
+		"a copy on a shared machine":         {shared, cpu, 1, share{0.97, 1}, share{0, 0}},
+		"a copy's rate on a shared machine":  {shared, rate, 1, share{0.97, 1}, share{0, 0}},
+		"a copy on an overloaded machine":    {overloaded, cpu, 1, share{0.6, 1}, share{0, 0.001}},
+		"a build just at the bound":          {shared, cpu, 1.1, share{0.4, 0.6}, share{0, 0.005}},
+		"an eighth more on a quiet machine":  {quiet, cpu, 1.125, share{0, 0}, share{0.7, 1}},
+		"a quarter more on a shared machine": {shared, cpu, 1.25, share{0, 0.01}, share{0.3, 1}},
+		"a quarter slower on a shared one":   {shared, rate, 0.75, share{0, 0.005}, share{0.5, 1}},
+		"twice the fsyncs on a shared one":   {shared, bound{most: countMost}, 2, share{0, 0}, share{0.98, 1}},
+		"twice as much on an overloaded one": {overloaded, cpu, 2, share{0, 0.01}, share{0.2, 1}},
 	} {
 		random := rand.New(rand.NewPCG(1, 2))
-		counts, rounds := map[Outcome]float64{}, 0
-		for range c.trials {
-			verdict := c.machine.play(random, c.bound, c.ratio)
-			counts[verdict.Outcome]++
-			rounds += verdict.rounds
+		counts := map[Outcome]float64{}
+		for range trials {
+			counts[c.machine.play(random, c.bound, c.ratio).Outcome]++
 		}
-		trials := float64(c.trials)
-		passed, failed, meanRounds := counts[Passed]/trials, counts[Failed]/trials, float64(rounds)/trials
-		t.Logf("%s: %.4f pass and %.4f fail, in %.1f rounds", name, passed, failed, meanRounds)
-		if passed < c.passed.least || passed > c.passed.most || failed < c.failed.least || failed > c.failed.most || meanRounds > c.meanRounds {
-			t.Errorf("%s: want %v to pass and %v to fail, in at most %v rounds", name, c.passed, c.failed, c.meanRounds)
+		passed, failed := (counts[Passed]+counts[Likely])/trials, counts[Failed]/trials
+		t.Logf("%s: %.3f pass and %.3f fail", name, passed, failed)
+		if passed < c.passed.least || passed > c.passed.most || failed < c.failed.least || failed > c.failed.most {
+			t.Errorf("%s: want %v to pass and %v to fail", name, c.passed, c.failed)
 		}
 	}
 }

@@ -14,26 +14,29 @@ import (
 var ErrWorse = errors.New("worse than before")
 
 // These are the risks that one look at a figure's interval passes or fails it wrongly. They differ, because a build
-// fails if any of about 50 figures fails at any of 9 looks, but passes only if all figures pass. The tests simulate
-// the risks of a whole run.
+// fails if any of about 20 figures fails at any of several looks, but passes only if all figures pass. The tests
+// simulate the risks of a whole run.
 const (
 	passRisk = 1.0 / 64
-	failRisk = 1.0 / 10_000
+	failRisk = 1.0 / 1024
 )
 
 // These are the fewest rounds in which a figure can pass and fail. They follow from the risks: n rounds fall on
 // the same side of a bound by chance in one of 2ⁿ runs.
 const (
 	RoundsToPass = 6
-	RoundsToFail = 14
+	RoundsToFail = 10
 )
 
 // Outcome says how a figure compares with its bound.
 type Outcome int
 
 const (
-	// Undecided means that the figure's interval includes its bound.
+	// Undecided means that the figure's interval includes its bound, and that its estimate misses the bound, or has
+	// fewer than RoundsToPass rounds.
 	Undecided Outcome = iota
+	// Likely means that the interval includes the bound, but the estimate meets it. That is enough once the rounds end.
+	Likely
 	// Passed means that the whole interval meets the bound.
 	Passed
 	// Failed means that the whole interval misses the bound.
@@ -57,6 +60,8 @@ type Verdict struct {
 
 // Fails reports whether the verdict fails the build.
 func (v Verdict) Fails() bool { return v.Outcome == Failed || v.Outcome == NotMeasured }
+
+func (v Verdict) isOpen() bool { return v.Outcome == Undecided || v.Outcome == Likely }
 
 // Verdicts compares the first broker with an earlier build, whose index in c.Reports is the argument.
 //
@@ -82,7 +87,7 @@ func (c Comparison) Open(before int) (names []string) {
 		return nil
 	}
 	for _, v := range verdicts {
-		if v.Outcome == Undecided {
+		if v.isOpen() {
 			names = append(names, v.Name)
 		}
 	}
@@ -101,7 +106,7 @@ func (b bound) judge(samples []float64) Verdict {
 	}
 	even := len(samples) - len(samples)%2
 	for rounds := even; rounds >= RoundsToPass; rounds -= 2 {
-		if verdict := b.look(samples[:rounds]); verdict.Outcome != Undecided {
+		if verdict := b.look(samples[:rounds]); !verdict.isOpen() {
 			return verdict
 		}
 	}
@@ -109,10 +114,7 @@ func (b bound) judge(samples []float64) Verdict {
 }
 
 // look judges the interval of the samples.
-func (b bound) look(samples []float64) Verdict { return b.lookAtRisk(samples, failRisk) }
-
-// lookAtRisk is like look, with another risk of a wrong failure.
-func (b bound) lookAtRisk(samples []float64, failRisk float64) Verdict {
+func (b bound) look(samples []float64) Verdict {
 	lowRisk, highRisk := failRisk, passRisk
 	if b.least > 0 {
 		lowRisk, highRisk = passRisk, failRisk
@@ -126,6 +128,8 @@ func (b bound) lookAtRisk(samples []float64, failRisk float64) Verdict {
 		v.Outcome = Failed
 	case !lowMisses && !highMisses:
 		v.Outcome = Passed
+	case v.rounds >= RoundsToPass && v.missedBy() <= 0:
+		v.Outcome = Likely
 	}
 	return v
 }
@@ -165,6 +169,8 @@ func (v Verdict) row() []string {
 		return []string{v.Name, "-", v.bound.String(), "NOT MEASURED", ""}
 	case Passed:
 		answer = "yes"
+	case Likely:
+		answer = "likely"
 	case Failed:
 		answer = fmt.Sprintf("NO, by %.3f", v.missedBy())
 	}
@@ -174,14 +180,10 @@ func (v Verdict) row() []string {
 // NoWorse prints c.Verdicts(before) as a table. The error lists each missed bound, and by how much it was missed.
 // An undecided figure is no error.
 func (c Comparison) NoWorse(w io.Writer, before int) error {
-	return c.writeVerdicts(w, before, c.Verdicts(before))
-}
-
-func (c Comparison) writeVerdicts(w io.Writer, before int, verdicts []Verdict) error {
 	var missed []string
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "\n%s, no worse than %s?\n", c.Scenario, c.broker(before))
-	for _, v := range verdicts {
+	for _, v := range c.Verdicts(before) {
 		switch v.Outcome {
 		case NotMeasured:
 			missed = append(missed, v.String())

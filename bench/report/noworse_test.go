@@ -43,11 +43,11 @@ func TestNoWorseChecksLoadBounds(t *testing.T) {
 	}{
 		"same figures":              {build("new", 1000, 100, 1000, 1000, 1000, 1000, 1000), nil},
 		"better":                    {build("new", 500, 10, 2000, 2000, 2000, 2000, 2000), nil},
-		"near the bounds":           {build("new", 1029, 101, 971, 971, 971, 971, 971), nil},
+		"near the bounds":           {build("new", 1099, 109, 901, 901, 901, 901, 901), nil},
 		"slow in two rounds":        {build("new", 1000, 100, 1000, 1000, 1000, 10, 10), nil},
-		"slower":                    {build("new", 1000, 100, 960, 960, 960, 960, 960), []string{"msgs/s is 0.960", "missed by 0.010"}},
-		"more CPU time":             {build("new", 1050, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.050", "missed by 0.020"}},
-		"allocates more":            {build("new", 1000, 103, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg is 1.030", "missed by 0.010"}},
+		"slower":                    {build("new", 1000, 100, 890, 890, 890, 890, 890), []string{"msgs/s is 0.890", "missed by 0.010"}},
+		"more CPU time":             {build("new", 1120, 100, 1000, 1000, 1000, 1000, 1000), []string{"CPU µs/msg is 1.120", "missed by 0.020"}},
+		"allocates more":            {build("new", 1000, 111, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg is 1.110", "missed by 0.010"}},
 		"allocations unknown":       {build("new", 1000, -1, 1000, 1000, 1000, 1000, 1000), []string{"allocations/msg was not measured"}},
 		"stalls in most rounds":     {build("new", 1000, 100, 0, 0, 0, 0, 1000), []string{"msgs/s is 0.001"}},
 		"all figures worse":         {build("new", 2000, 200, 500, 500, 500, 500, 500), []string{"msgs/s is 0.500", "µs/msg is 2.000", "allocations/msg is 2.000"}},
@@ -78,7 +78,7 @@ func TestNoWorseComparesEachRoundWithItself(t *testing.T) {
 		worse bool
 	}{
 		"as fast, but disturbed in the middle round": {build("new", 1000, 100, 600, 800, 850, 1200, 1400), false},
-		"slower, but lucky in the middle round":      {build("new", 1000, 100, 540, 720, 1000, 1080, 1260), true},
+		"slower, but lucky in the middle round":      {build("new", 1000, 100, 480, 640, 1000, 960, 1120), true},
 	} {
 		var out strings.Builder
 		err := repeated("cluster", c.now, before).NoWorse(&out, 1)
