@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
@@ -17,16 +16,7 @@ func startCluster(t *testing.T, args ...string) *testcluster.Cluster {
 	if testing.Short() || *onRabbitMQ {
 		t.Skip("skipped with -short or -rabbitmq")
 	}
-	dir := t.TempDir()
-	binary := systemtest.Binary(t)
-	starting, cancel := context.WithTimeout(t.Context(), settleTime)
-	defer cancel()
-	cluster, err := testcluster.Start(starting, testcluster.Config{Binary: binary, Dir: dir, Brokers: 3, Args: args})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cluster.Close)
-	return cluster
+	return testcluster.SetUp(t, testcluster.Config{Brokers: 3, Args: args})
 }
 
 // A message is nacked because the cluster has no majority, and is republished. When the majority is
@@ -93,8 +83,5 @@ func TestClientFailsOverToAdvertisedBrokers(t *testing.T) {
 	}
 	if got := len(take(t, c, "q")); got < 1+len(cluster.Brokers) {
 		t.Errorf("BROKEN PROMISE: the queue holds %d messages, want at least %d", got, 1+len(cluster.Brokers))
-	}
-	if problems := cluster.Problems(); len(problems) > 0 {
-		t.Errorf("the cluster reports problems: %v", problems)
 	}
 }

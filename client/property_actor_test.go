@@ -63,7 +63,7 @@ func (a *actor) message() client.Message {
 func isSound(body []byte) bool { return bytes.HasPrefix(body, []byte(`"sound`)) }
 
 func (a *actor) noteResult(m client.Message, err error) {
-	a.ledger.note(m.Body, func(f *fate) { f.result = func() error { return err } })
+	a.results.Store(string(m.Body), func() error { return err })
 }
 
 func (a *actor) noteConfirmation(m client.Message, c client.Confirmation, err error) {
@@ -79,7 +79,7 @@ func (a *actor) noteConfirmation(m client.Message, c client.Confirmation, err er
 			return errors.New("no result, although the client is closed")
 		}
 	}
-	a.ledger.note(m.Body, func(f *fate) { f.result = result })
+	a.results.Store(string(m.Body), result)
 }
 
 func (a *actor) publish(ctx context.Context) {
@@ -215,7 +215,7 @@ func (a *actor) consumer() (queue string, config client.ConsumerConfig) {
 // handle ends as the message's body says. Any goroutine may call it.
 func (tr *trial) handle(ctx context.Context, d *client.Delivery) error {
 	tr.steps.take()
-	tr.ledger.note(d.Body, func(f *fate) { f.found = true })
+	tr.ledger.Deliver(string(d.Body), "", d.Redelivered)
 	is := func(kind string) bool { return bytes.HasPrefix(d.Body[1:], []byte(kind)) }
 	switch {
 	case is("panics"):
@@ -228,7 +228,7 @@ func (tr *trial) handle(ctx context.Context, d *client.Delivery) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	tr.ledger.note(d.Body, func(f *fate) { f.acked = true })
+	tr.ledger.Ack(string(d.Body))
 	return nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/client/mirrormqtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 	"github.com/mirrormq/mirrormq/internal/testsupport/proxy"
 )
 
@@ -73,11 +74,12 @@ type trial struct {
 	breaks  bool // connections break; otherwise "work" has a delivery limit, which no sound message may reach
 	network *proxy.Proxy
 	steps   steps
-	ledger  ledger
+	ledger  ledger.Ledger[string] // by body
+	results sync.Map              // by body: a func() error with the result of the publish, once the client is closed
 }
 
 func newTrial(t *testing.T, server *mirrormqtest.Server, seed uint64) *trial {
-	return &trial{t: t, server: server, seed: seed, breaks: seed%3 != 0, ledger: ledger{fates: map[string]*fate{}}}
+	return &trial{t: t, server: server, seed: seed, breaks: seed%3 != 0}
 }
 
 func (tr *trial) queue(name string) string { return fmt.Sprint(name, ".", tr.seed) }
@@ -202,27 +204,6 @@ func (tr *trial) newWire(random *rand.Rand) func(io.Reader) io.Reader {
 	}
 }
 
-// fate is what is known of one message.
-type fate struct {
-	result       func() error // returns the result of its publish, once the client is closed
-	acked, found bool         // found says that a handler or the audit has seen it
-}
-
-// ledger holds the fates of a trial's messages, by their bodies.
-type ledger struct {
-	mu    sync.Mutex
-	fates map[string]*fate
-}
-
-func (l *ledger) note(body []byte, change func(*fate)) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.fates[string(body)] == nil {
-		l.fates[string(body)] = &fate{}
-	}
-	change(l.fates[string(body)])
-}
-
 // audit checks that each confirmed message is acked, dead or in its queue, and that no refused message is anywhere.
 func (tr *trial) audit() {
 	t := tr.t
@@ -264,16 +245,21 @@ func (tr *trial) empty(ch *amqp091.Channel, name string, queued map[string]bool)
 
 // missing returns the confirmed messages that are not found yet.
 func (tr *trial) missing(queued map[string]bool) (missing []string) {
-	tr.ledger.mu.Lock()
-	defer tr.ledger.mu.Unlock()
-	for body, f := range tr.ledger.fates {
-		switch err := f.result(); {
-		case err == nil && !f.acked && !queued[body]:
+	for _, body := range tr.ledger.Select(func(m ledger.Message) bool { return len(m.Deliveries) > 0 }) {
+		if _, wasPublished := tr.results.Load(body); !wasPublished {
+			tr.t.Errorf("BROKEN PROMISE: %s has arrived, but was never published", body)
+		}
+	}
+	for key, result := range tr.results.Range {
+		body := key.(string)
+		m := tr.ledger.Message(body)
+		switch err := result.(func() error)(); {
+		case err == nil && m.Acks == 0 && !queued[body]:
 			missing = append(missing, body)
 		case err == nil, errors.Is(err, client.ErrUnconfirmed):
 		case !errors.Is(err, client.ErrNotSent) && !errors.Is(err, client.ErrClosed) && !errors.Is(err, client.ErrNacked):
 			tr.t.Errorf("the publish of %s ended with %v, want an error that tells its outcome", body, err)
-		case f.found || queued[body]:
+		case len(m.Deliveries) > 0 || queued[body]:
 			tr.t.Errorf("BROKEN PROMISE: the publish of %s ended with %v, but the message has arrived", body, err)
 		}
 	}

@@ -10,13 +10,17 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/client"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 var (
@@ -47,9 +51,6 @@ func TestARollingKillOfThreeBrokers(t *testing.T) {
 	for _, duplicated := range r.duplicated {
 		t.Errorf("BROKEN PROMISE: %s", duplicated)
 	}
-	for _, problem := range cluster.Problems() {
-		t.Errorf("problem during the run: %v", problem)
-	}
 }
 
 // This is the rolling-kill test against one RabbitMQ broker, which makes no promise about duplicates.
@@ -61,15 +62,7 @@ func TestARollingKillOfRabbitMQ(t *testing.T) {
 		t.Skip("runs with -rabbitmq or -rolling, because RabbitMQ takes long to start")
 	}
 	program := peer.RabbitMQ(t)
-	starting, cancel := context.WithTimeout(t.Context(), settleTime)
-	defer cancel()
-	broker, err := launch.Start(starting, program, launch.Config{Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	one := &oneBroker{broker}
-	t.Cleanup(func() { one.Kill() })
-	roll(t, one)
+	roll(t, &oneBroker{t, systemtest.Start(t, program, launch.Config{Dir: t.TempDir()})})
 }
 
 type threeBrokers struct{ *testcluster.Cluster }
@@ -88,36 +81,32 @@ func (c threeBrokers) strike(ctx context.Context, n int) error {
 	return c.Restart(ctx, b)
 }
 
-type oneBroker struct{ *launch.Broker }
+type oneBroker struct {
+	t *testing.T
+	*launch.Broker
+}
 
 func (o *oneBroker) urls() string { return o.URL() }
 
-func (o *oneBroker) strike(ctx context.Context, _ int) (err error) {
+func (o *oneBroker) strike(context.Context, int) error {
 	o.Kill()
-	again, err := launch.Start(ctx, o.Program, o.Config)
-	if err == nil {
-		o.Broker = again
-	}
-	return err
+	o.Broker = systemtest.Start(o.t, o.Program, o.Config)
+	return nil
 }
 
 // rolled records the outcome of each message of a run.
 type rolled struct {
-	mu         sync.Mutex
-	confirmed  map[string]bool
-	unknown    int                    // publishes that were not confirmed
-	plain      map[string][]time.Time // arrival times of deliveries without the redelivered flag
-	struck     []time.Time            // when a broker was killed
-	seen       map[string]bool
+	ledger     ledger.Ledger[string]
+	unknown    atomic.Int64 // publishes that were not confirmed
+	struck     []time.Time  // when a broker was killed
 	duplicated []string
-	arrived    chan struct{} // is signaled at each delivery
 }
 
 // roll runs producers and consumers while brokers are killed. It fails the test if a confirmed
 // message is not consumed.
 func roll(t *testing.T, brokers victims) *rolled {
 	t.Helper()
-	r := &rolled{confirmed: map[string]bool{}, plain: map[string][]time.Time{}, seen: map[string]bool{}, arrived: make(chan struct{}, 1)}
+	r := new(rolled)
 	config := client.Config{Logger: rollLogger(t)}
 	setup := dial(t, brokers.urls(), config)
 	declare(t, setup, client.Queue{Name: "rolling", Type: client.QuorumQueue})
@@ -148,12 +137,9 @@ func roll(t *testing.T, brokers victims) *rolled {
 	stopConsuming()
 	consumers.Wait()
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for body, times := range r.plain {
-		if len(times) > 1 {
-			r.duplicated = append(r.duplicated, fmt.Sprintf("message %s arrived %d times without the redelivered flag; times relative to the nearest kill: %s", body, len(times), r.told(times)))
-		}
+	for _, body := range r.ledger.Select(ledger.Message.IsRepeatedWithoutFlag) {
+		unflagged := r.ledger.Message(body).Unflagged()
+		r.duplicated = append(r.duplicated, fmt.Sprintf("message %s arrived %d times without the redelivered flag; times relative to the nearest kill: %s", body, len(unflagged), r.told(unflagged)))
 	}
 	var total client.Stats
 	for _, c := range clients {
@@ -165,17 +151,17 @@ func roll(t *testing.T, brokers victims) *rolled {
 		total.Stale += s.Stale
 	}
 	t.Logf("%d kills; %d messages confirmed, %d not confirmed; %d duplicated without the redelivered flag; %d reconnects, %d republished, %d delivered, %d redelivered, %d stale",
-		strikes, len(r.confirmed), r.unknown, len(r.duplicated), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
+		strikes, len(r.ledger.Select(ledger.Message.IsConfirmed)), r.unknown.Load(), len(r.duplicated), total.Reconnects, total.Republished, total.Delivered, total.Redelivered, total.Stale)
 	return r
 }
 
-// told formats the given times as offsets from the nearest kill.
-func (r *rolled) told(times []time.Time) string {
+// told formats the times of deliveries as offsets from the nearest kill.
+func (r *rolled) told(deliveries []ledger.Delivery) string {
 	var list []string
-	for _, at := range times {
+	for _, delivery := range deliveries {
 		nearest := time.Duration(math.MaxInt64)
 		for _, kill := range r.struck {
-			if d := at.Sub(kill); d.Abs() < nearest.Abs() {
+			if d := delivery.At.Sub(kill); d.Abs() < nearest.Abs() {
 				nearest = d
 			}
 		}
@@ -208,9 +194,7 @@ func (r *rolled) strike(t *testing.T, brokers victims) (strikes int) {
 			return strikes
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), settleTime)
-		r.mu.Lock()
 		r.struck = append(r.struck, time.Now())
-		r.mu.Unlock()
 		err := brokers.strike(ctx, strikes)
 		cancel()
 		if err != nil {
@@ -226,13 +210,9 @@ func (r *rolled) produce(ctx context.Context, t *testing.T, p *client.Producer, 
 		body := fmt.Sprintf("%s.%d", name, n)
 		switch err := p.Publish(ctx, client.Message{RoutingKey: "rolling", Body: []byte(body)}); {
 		case err == nil:
-			r.mu.Lock()
-			r.confirmed[body] = true
-			r.mu.Unlock()
+			r.ledger.Confirm(body)
 		case errors.Is(err, client.ErrNotSent), errors.Is(err, client.ErrUnconfirmed), errors.Is(err, client.ErrNacked):
-			r.mu.Lock()
-			r.unknown++
-			r.mu.Unlock()
+			r.unknown.Add(1)
 		default:
 			t.Errorf("publish %s: %v", body, err)
 		}
@@ -246,40 +226,17 @@ func (r *rolled) produce(ctx context.Context, t *testing.T, p *client.Producer, 
 
 // take is the consumers' handler.
 func (r *rolled) take(_ context.Context, d *client.Delivery) error {
-	r.mu.Lock()
-	body := string(d.Body)
-	r.seen[body] = true
-	if !d.Redelivered {
-		r.plain[body] = append(r.plain[body], time.Now())
-	}
-	r.mu.Unlock()
-	select {
-	case r.arrived <- struct{}{}:
-	default:
-	}
+	r.ledger.Deliver(string(d.Body), "", d.Redelivered)
 	return nil
 }
 
 // awaitAll waits until all confirmed messages have arrived, or fails the test.
 func (r *rolled) awaitAll(t *testing.T) {
 	t.Helper()
-	patience := time.After(settleTime)
-	for {
-		var missing []string
-		r.mu.Lock()
-		for body := range r.confirmed {
-			if !r.seen[body] {
-				missing = append(missing, body)
-			}
+	wait.Within(t, settleTime, "all confirmed messages", func() error {
+		if lost := r.ledger.Select(ledger.Message.IsLost); len(lost) > 0 {
+			return fmt.Errorf("BROKEN PROMISE: %d messages were confirmed but never consumed: %v", len(lost), lost[:min(10, len(lost))])
 		}
-		r.mu.Unlock()
-		if len(missing) == 0 {
-			return
-		}
-		select {
-		case <-r.arrived:
-		case <-patience:
-			t.Fatalf("BROKEN PROMISE: %d messages were confirmed but never consumed: %v", len(missing), missing[:min(10, len(missing))])
-		}
-	}
+		return nil
+	})
 }

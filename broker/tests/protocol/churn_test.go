@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -14,38 +15,9 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
-
-// ledger records which messages were confirmed and which were acked.
-type ledger struct {
-	mu        sync.Mutex
-	confirmed map[string]bool
-	acked     map[string]int
-	seen      map[string]bool // delivered at least once
-	fresh     []string        // delivered again without the redelivered flag
-}
-
-func (l *ledger) deliver(d *amqp091.Delivery) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.seen[string(d.Body)] && !d.Redelivered {
-		l.fresh = append(l.fresh, string(d.Body))
-	}
-	l.seen[string(d.Body)] = true
-}
-
-func (l *ledger) ack(d *amqp091.Delivery) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.acked[string(d.Body)]++
-}
-
-func (l *ledger) confirm(body string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.confirmed[body] = true
-}
 
 // TestChurnLosesAndDuplicatesNoMessages publishes to queues of several groups. Meanwhile the
 // consumers do everything that AMQP allows: they ack one or many deliveries, requeue, recover,
@@ -65,7 +37,7 @@ func TestChurnLosesAndDuplicatesNoMessages(t *testing.T) {
 	for q := range queues {
 		bt.DeclareQueue(t, setup, fmt.Sprint("q", q), nil)
 	}
-	l := &ledger{confirmed: map[string]bool{}, acked: map[string]int{}, seen: map[string]bool{}}
+	l := new(ledger.Ledger[string])
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	var publishing, consuming sync.WaitGroup
@@ -102,23 +74,23 @@ func TestChurnLosesAndDuplicatesNoMessages(t *testing.T) {
 		return len(bt.Get[[]apitypes.Connection](t, b, "connections")) == 1+publishers
 	})
 	drain(t, setup, l, queues)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.confirmed) != publishers*each {
-		t.Errorf("%d messages were confirmed, want %d", len(l.confirmed), publishers*each)
+	confirmed := l.Select(ledger.Message.IsConfirmed)
+	if len(confirmed) != publishers*each {
+		t.Errorf("%d messages were confirmed, want %d", len(confirmed), publishers*each)
 	}
-	for body := range l.confirmed {
-		if l.acked[body] != 1 {
-			t.Errorf(bt.BrokenPromise+"%s was acked %d times, want once", body, l.acked[body])
+	for _, body := range confirmed {
+		m := l.Message(body)
+		if m.Acks != 1 {
+			t.Fatalf(bt.BrokenPromise+"%s was acked %d times, want once", body, m.Acks)
 		}
-	}
-	if len(l.fresh) > 0 {
-		t.Errorf(bt.BrokenPromise+"these messages were delivered again without the redelivered flag: %v", l.fresh)
+		if slices.ContainsFunc(m.Deliveries[1:], func(d ledger.Delivery) bool { return !d.Redelivered }) {
+			t.Errorf(bt.BrokenPromise+"%s was delivered again without the redelivered flag", body)
+		}
 	}
 }
 
 // publishConfirmed publishes messages to random queues and waits for all confirms.
-func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, random *rand.Rand, l *ledger, queues int) error {
+func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, random *rand.Rand, l *ledger.Ledger[string], queues int) error {
 	ch, err := c.Channel()
 	if err != nil {
 		return err
@@ -139,7 +111,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 		if ok, err := confirm.WaitContext(ctx); !ok || err != nil {
 			return fmt.Errorf("publish %s: confirmed %v, error %w", body(i), ok, err)
 		}
-		l.confirm(body(i))
+		l.Confirm(body(i))
 	}
 	return nil
 }
@@ -148,7 +120,7 @@ func publishConfirmed(ctx context.Context, c *amqp091.Connection, p, each int, r
 var testSeed uint64
 
 // drain consumes all remaining messages.
-func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
+func drain(t *testing.T, ch *amqp091.Channel, l *ledger.Ledger[string], queues int) {
 	t.Helper()
 	for q := range queues {
 		for {
@@ -157,8 +129,8 @@ func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
 			if !ok {
 				break
 			}
-			l.deliver(&d)
-			l.ack(&d)
+			l.Deliver(string(d.Body), "", d.Redelivered)
+			l.Ack(string(d.Body))
 			bt.Must(t, d.Ack(false))
 		}
 	}
@@ -166,7 +138,7 @@ func drain(t *testing.T, ch *amqp091.Channel, l *ledger, queues int) {
 
 // consumeForAWhile runs one consumer's connection. It acks only messages that it will not requeue,
 // and disconnects in a randomly chosen way.
-func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) error {
+func consumeForAWhile(url string, random *rand.Rand, l *ledger.Ledger[string], queues int) error {
 	c, err := amqp091.Dial(url)
 	if err != nil {
 		return err
@@ -188,7 +160,7 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 	for {
 		select {
 		case d := <-deliveries:
-			l.deliver(&d)
+			l.Deliver(string(d.Body), "", d.Redelivered)
 			held = append(held, d)
 		case <-enough:
 			return endConsumer(c, ch, random)
@@ -196,7 +168,7 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 		switch random.IntN(12) {
 		case 0: // Ack all deliveries so far.
 			for i := range held {
-				l.ack(&held[i])
+				l.Ack(string(held[i].Body))
 			}
 			err, held = held[len(held)-1].Ack(true), held[:0]
 		case 1:
@@ -207,7 +179,7 @@ func consumeForAWhile(url string, random *rand.Rand, l *ledger, queues int) erro
 			held = append(held[:i], held[i+1:]...)
 		default:
 			i := random.IntN(len(held))
-			l.ack(&held[i])
+			l.Ack(string(held[i].Body))
 			err = held[i].Ack(false)
 			held = append(held[:i], held[i+1:]...)
 		}

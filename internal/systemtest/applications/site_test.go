@@ -1,7 +1,6 @@
 package applications
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"net/http"
@@ -51,12 +50,7 @@ func startSite(t *testing.T, f framework, flags ...string) *site {
 	if *keep != "" {
 		s.dir = filepath.Join(*keep, strings.ReplaceAll(t.Name(), "/", "-")+"-"+strconv.Itoa(os.Getpid()))
 	}
-	config := testcluster.Config{Binary: systemtest.Binary(t), Dir: s.dir, Brokers: 3, Args: append(flags, f.flags...)}
-	testsupport.SetUp(t, wait.Patience, func(ctx context.Context) (err error) {
-		s.Cluster, err = testcluster.Start(ctx, config)
-		return err
-	})
-	t.Cleanup(s.close)
+	s.Cluster = testcluster.SetUp(t, testcluster.Config{Dir: s.dir, Brokers: 3, Args: append(flags, f.flags...)})
 	if f.policy != "" {
 		s.must(api(s.Brokers[0]).Call(t.Context(), http.MethodPut, "/api/policies/%2F/framework", f.policy, nil))
 	}
@@ -68,19 +62,6 @@ func startSite(t *testing.T, f framework, flags ...string) *site {
 		s.urls = append(s.urls, b.URL())
 	}
 	return s
-}
-
-func (s *site) close() {
-	s.Close()
-	for _, problem := range s.Problems() {
-		s.t.Error(problem)
-	}
-	if s.t.Failed() {
-		for _, b := range s.Brokers {
-			s.t.Logf("the last output of %s:\n%s", b.Name, b.Tail(1500))
-		}
-		s.t.Logf("the timeline:\n%s", s.Timeline)
-	}
 }
 
 func (s *site) must(err error) {

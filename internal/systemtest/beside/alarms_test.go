@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
@@ -27,11 +25,7 @@ func startWithDiskLimit(t *testing.T) (a asked, setLimit func(bytes int64)) {
 			a.expect("PUT", "broker/settings", fmt.Sprintf(`{"disk_free_limit":{"bytes":%d}}`, bytes), 204, "")
 		}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, peer.RabbitMQ(t), launch.Config{Dir: t.TempDir(), HTTP: true})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, peer.RabbitMQ(t), launch.Config{Dir: t.TempDir(), HTTP: true})
 	return asked{t, b.HTTPURL(), b.URL()}, func(bytes int64) {
 		tool := launch.RabbitMQ{}.Tool(t.Context(), b.Config, "rabbitmqctl", "set_disk_free_limit", fmt.Sprint(bytes))
 		if out, err := tool.CombinedOutput(); err != nil {

@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"maps"
@@ -82,14 +81,10 @@ func startEventScript(t *testing.T) *eventScript {
 	} else {
 		program, config.Args = launch.MirrorMQ{Binary: systemtest.Binary(t)}, []string{"--event-exchange"}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 6*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, program, config)
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, config)
 	s := &eventScript{asked: asked{t, b.HTTPURL(), b.URL()}}
 	_, ch := s.connect()
-	_, err = ch.QueueDeclare("events", false, false, true, false, nil)
+	_, err := ch.QueueDeclare("events", false, false, true, false, nil)
 	s.must(err)
 	s.must(ch.QueueBind("events", "#", "amq.rabbitmq.event", false, nil))
 	s.events, err = ch.Consume("events", "", true, false, false, false, nil)

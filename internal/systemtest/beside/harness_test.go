@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"html"
@@ -35,11 +34,7 @@ func start(t testing.TB) asked {
 	if !*onRabbitMQ {
 		return startMirrorMQ(t)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, peer.RabbitMQ(t), launch.Config{Dir: t.TempDir(), HTTP: true, Plugins: exchangePlugins})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, peer.RabbitMQ(t), launch.Config{Dir: t.TempDir(), HTTP: true, Plugins: exchangePlugins})
 	return asked{t, b.HTTPURL(), b.URL()}
 }
 

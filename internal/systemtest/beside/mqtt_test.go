@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	_ "embed"
 	"flag"
 	"fmt"
@@ -78,13 +77,8 @@ func startMQTT(t *testing.T, thePeer func(*testing.T) launch.Program, setting st
 }
 
 func launchMQTT(t *testing.T, program launch.Program, config launch.Config) *launch.Broker {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
 	config.Dir, config.HTTP, config.MQTT = t.TempDir(), true, true
-	b, err := launch.Start(ctx, program, config)
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
-	return b
+	return systemtest.Start(t, program, config)
 }
 
 func playMQTT(t *testing.T, scripts string, b *launch.Broker) {

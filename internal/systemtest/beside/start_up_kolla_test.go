@@ -77,11 +77,7 @@ func startHost(t *testing.T) host {
 	} else {
 		program = launch.MirrorMQ{Binary: systemtest.Binary(t)}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, launch.Config{Dir: t.TempDir(), HTTP: true})
 	return host{asked{t, b.HTTPURL(), b.URL()}, b}
 }
 

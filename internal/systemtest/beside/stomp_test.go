@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	_ "embed"
 	"fmt"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/stomptest"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 //go:embed testdata/stomp.txt
@@ -37,11 +35,7 @@ func startSTOMP(t *testing.T, withMQTT bool) (asked, []string) {
 	} else {
 		program, config.Args = launch.MirrorMQ{Binary: systemtest.Binary(t)}, []string{"--stomp", at[0], "--web-stomp", at[1]}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, program, config)
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, config)
 	return asked{t, b.HTTPURL(), b.URL()}, append(at, b.Config.MQTTAddress())
 }
 

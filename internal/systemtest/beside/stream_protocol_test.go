@@ -1,7 +1,6 @@
 package beside
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 	proto "github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
@@ -23,11 +21,7 @@ func startStreamProtocol(t *testing.T) (asked, *streamtest.Client) {
 	} else {
 		program = launch.MirrorMQ{Binary: systemtest.Binary(t)}
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), Stream: true, HTTP: true, Plugins: []string{"rabbitmq_stream_management"}})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, launch.Config{Dir: t.TempDir(), Stream: true, HTTP: true, Plugins: []string{"rabbitmq_stream_management"}})
 	c := streamtest.Dial(t, b.Config.StreamAddress())
 	c.Call(proto.OK, proto.PeerProperties, streamtest.Words(""))
 	c.Call(proto.OK, proto.SASLHandshake)

@@ -15,7 +15,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
-	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -49,9 +48,7 @@ func TestMeasureTraces(t *testing.T) {
 
 // measureTraces lets the modes take turns, and returns their median rates.
 func measureTraces(t *testing.T, program launch.Program, modes ...string) map[string]float64 {
-	b, err := launch.Start(t.Context(), program, launch.Config{Dir: t.TempDir(), HTTP: true})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, launch.Config{Dir: t.TempDir(), HTTP: true})
 	l := newTracedLoad(asked{t, b.HTTPURL(), b.URL()})
 	l.run() // It warms up.
 	rates, costs, sent := map[string][]float64{}, map[string][]float64{}, map[string]float64{}

@@ -41,11 +41,7 @@ type streamRun struct {
 }
 
 func TestStreamsSurviveKills(t *testing.T) {
-	c, err := testcluster.Start(t.Context(), testcluster.Config{
-		Binary: systemtest.Binary(t), Dir: t.TempDir(), Brokers: 3, Direct: true, Args: []string{"--groups", "1"},
-	})
-	testsupport.Must(t, err)
-	defer c.Close()
+	c := testcluster.SetUp(t, testcluster.Config{Brokers: 3, Direct: true, Args: []string{"--groups", "1"}})
 	r := &streamRun{t: t, cluster: c}
 	wait.Until(t, "the streams", func() error { return onChannel(t.Context(), c.Brokers[0], declareStreams) })
 	reading, stopReading := context.WithCancel(t.Context())
@@ -76,9 +72,6 @@ func TestStreamsSurviveKills(t *testing.T) {
 	publisher.Wait()
 	wait.Until(t, "the readers to get all confirmed messages, or "+systemtest.BrokenPromise, r.compareReaders)
 	wait.Until(t, "equal files", r.compareFiles)
-	if problems := c.Problems(); len(problems) > 0 {
-		t.Error(problems)
-	}
 	t.Logf("%d of %d messages were confirmed", len(r.mu.confirmed), r.mu.published)
 }
 

@@ -35,11 +35,7 @@ func TestDashboardsMatchClientCounts(t *testing.T) {
 	if _, err := exec.LookPath("prometheus"); err != nil {
 		testsupport.Impossible(t, "prometheus is not installed (apt-get install prometheus)")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	cluster, err := launch.StartCluster(ctx, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir(), Args: []string{"--prometheus", "127.0.0.1:0"}}, brokers)
-	must(t, err)
-	t.Cleanup(cluster.Kill)
+	cluster := systemtest.StartCluster(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir(), Args: []string{"--prometheus", "127.0.0.1:0"}}, brokers)
 	l := &load{counted: make(map[string]int)}
 	var clients []*client
 	var rabbitmq, own []string
@@ -60,10 +56,7 @@ func TestDashboardsMatchClientCounts(t *testing.T) {
 			}
 		})
 	}
-	select {
-	case <-time.After(window + 5*time.Second):
-	case <-ctx.Done():
-	}
+	<-time.After(window + 5*time.Second)
 	end := time.Now().Add(-time.Second)
 	rates := l.rates(end.Add(-window), end)
 	check(t, p, true, func() time.Time { return end }, rates)

@@ -73,8 +73,7 @@ func step(t *testing.T, name string, measure func(*broker)) {
 func startBroker(t *testing.T, dir string) *broker {
 	b := &broker{t: t, profiler: fmt.Sprint("127.0.0.1:", must(launch.FreePort()))}
 	program := launch.MirrorMQ{Binary: systemtest.Binary(t)}
-	b.Broker = must(launch.Start(t.Context(), program, launch.Config{Dir: dir, Args: []string{"--pprof", b.profiler}}))
-	t.Cleanup(func() { b.Kill() })
+	b.Broker = systemtest.Start(t, program, launch.Config{Dir: dir, Args: []string{"--pprof", b.profiler}})
 	return b
 }
 
@@ -106,7 +105,7 @@ func (b *broker) liveHeap() float64 {
 func (b *broker) restart(queue string) time.Duration {
 	check(b.Stop(b.t.Context()))
 	begin := time.Now()
-	b.Broker = must(launch.Start(b.t.Context(), b.Program, b.Config))
+	b.Broker = systemtest.Start(b.t, b.Program, b.Config)
 	b.channel(queue)
 	return time.Since(begin)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/peer"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // server is a running broker of either kind.
@@ -39,11 +38,7 @@ func startServers(t *testing.T) (theirs, ours *server) {
 }
 
 func startServer(t *testing.T, program launch.Program, settings string) *server {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, program, launch.Config{Dir: t.TempDir(), HTTP: true, Settings: settings})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
+	b := systemtest.Start(t, program, launch.Config{Dir: t.TempDir(), HTTP: true, Settings: settings})
 	return &server{Broker: b, api: systemtest.API{URL: b.HTTPURL() + "/api/"}}
 }
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -35,8 +35,7 @@ type siteBroker struct {
 	t                *testing.T
 	name, host, data string
 	number           int
-	process          *exec.Cmd
-	ended            chan struct{}
+	process          *launch.Process
 }
 
 func newTwoSites(t *testing.T) *twoSites {
@@ -99,20 +98,15 @@ func (b *siteBroker) command(args ...string) *exec.Cmd {
 }
 
 func (b *siteBroker) serve(args ...string) {
-	log, err := os.Create(b.data + ".log")
-	testsupport.Must(b.t, err)
-	defer log.Close()
-	b.process = b.command(append([]string{
+	testsupport.Must(b.t, os.WriteFile(b.data+".log", nil, 0o600)) // The log has only this run.
+	command := b.command(append([]string{
 		"serve", "--name", b.name, "--data", b.data, "--amqp", b.address(5672), "--http", b.address(15672),
 		"--backbone", b.address(6222), "--cluster-secret", "the secret of two sites",
 	}, args...)...)
-	b.process.Env = append(os.Environ(), "MIRRORMQ_ADMIN_USER=admin", "MIRRORMQ_ADMIN_PASSWORD=secret-of-admin")
-	b.process.Stderr, b.ended = log, make(chan struct{})
-	testsupport.Must(b.t, b.process.Start())
-	go func() {
-		defer close(b.ended)
-		_ = b.process.Wait() // The log tells why.
-	}()
+	command.Env = append(os.Environ(), "MIRRORMQ_ADMIN_USER=admin", "MIRRORMQ_ADMIN_PASSWORD=secret-of-admin")
+	process, err := launch.Run(command, b.data+".log")
+	testsupport.Must(b.t, err)
+	b.process = process
 }
 
 func (b *siteBroker) standBy(active *siteBroker) {
@@ -121,8 +115,7 @@ func (b *siteBroker) standBy(active *siteBroker) {
 
 func (b *siteBroker) kill() {
 	if b.process != nil {
-		_ = b.process.Process.Kill() // It may have ended.
-		<-b.ended
+		b.process.Kill()
 	}
 }
 
@@ -293,7 +286,7 @@ func TestASingleBrokerWithAStandbyRestartsWithItsFlags(t *testing.T) {
 func (s *twoSites) awaitFence() {
 	for _, b := range s.active {
 		eventually(s.t, time.Minute, func() error {
-			if !base.IsClosed(b.ended) || !strings.Contains(b.log(), "the standby s1 was promoted") {
+			if b.process.State() == nil || !strings.Contains(b.log(), "the standby s1 was promoted") {
 				return fmt.Errorf("%s has not stopped for the promoted site", b.name)
 			}
 			return nil

@@ -50,7 +50,7 @@ func (s *twoSites) typical(what string, rate int, lasts time.Duration) (result r
 	var target bench.Target
 	for _, b := range s.active {
 		if b.host == NearSite {
-			target.URLs, target.PIDs = append(target.URLs, b.url()), append(target.PIDs, b.process.Process.Pid)
+			target.URLs, target.PIDs = append(target.URLs, b.url()), append(target.PIDs, b.process.PID())
 		}
 	}
 	ctx, stop := context.WithCancel(s.t.Context())

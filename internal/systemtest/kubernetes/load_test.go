@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -39,12 +39,12 @@ type load struct {
 	*site
 	stopPublishers        context.CancelFunc
 	publishers, consumers sync.WaitGroup
+	ledger                ledger.Ledger[int]
 	mu                    struct {
 		sync.Mutex
-		published       int // also the number of the newest message
-		owed, delivered map[int]bool
-		lastConfirm     map[string]time.Time // by target
-		longestPause    pause
+		published    int                  // also the number of the newest message
+		lastConfirm  map[string]time.Time // by target
+		longestPause pause
 	}
 }
 
@@ -66,7 +66,7 @@ func (s *site) startLoad(brokers int) *load {
 	s.findService()
 	ctx, stop := context.WithCancel(s.t.Context())
 	l := &load{site: s, stopPublishers: stop}
-	l.mu.owed, l.mu.delivered, l.mu.lastConfirm = map[int]bool{}, map[int]bool{}, map[string]time.Time{}
+	l.mu.lastConfirm = map[string]time.Time{}
 	s.t.Cleanup(l.publishers.Wait)
 	s.t.Cleanup(l.consumers.Wait)
 	for i, queue := range queues {
@@ -174,7 +174,8 @@ func (l *load) answered(target string, number int, sent time.Time, isConfirmed b
 		l.mu.longestPause = pause{length, sent, target}
 	}
 	if isConfirmed {
-		l.mu.owed[number], l.mu.lastConfirm[target] = true, time.Now()
+		l.ledger.Confirm(number)
+		l.mu.lastConfirm[target] = time.Now()
 	}
 }
 
@@ -193,9 +194,7 @@ func (l *load) receive(c *amqp091.Channel, queue string) error {
 	}
 	for d := range deliveries {
 		number, _ := strconv.Atoi(string(d.Body)) // A damaged message counts as lost.
-		l.mu.Lock()
-		l.mu.delivered[number] = true
-		l.mu.Unlock()
+		l.ledger.Deliver(number, queue, d.Redelivered)
 		if err := d.Ack(false); err != nil {
 			return err
 		}
@@ -239,13 +238,13 @@ func (l *load) takePause() pause {
 
 // mark returns a function that excuses the loss of all messages that were confirmed after the mark.
 func (l *load) mark() (excuse func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	before := maps.Clone(l.mu.owed)
+	before := l.ledger.Select(ledger.Message.IsConfirmed)
 	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.mu.owed = before
+		for _, number := range l.ledger.Select(ledger.Message.IsConfirmed) {
+			if !slices.Contains(before, number) {
+				l.ledger.Excuse(number)
+			}
+		}
 	}
 }
 
@@ -255,16 +254,12 @@ func (l *load) finish() {
 	l.stopPublishers()
 	l.publishers.Wait()
 	l.consume(kept)
-	confirmed := 0
+	confirmed := len(l.ledger.Select(ledger.Message.IsConfirmed))
 	wait.Until(l.t, "all confirmed messages", func() error {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		confirmed = len(l.mu.owed)
-		lost := slices.DeleteFunc(slices.Sorted(maps.Keys(l.mu.owed)), func(number int) bool { return l.mu.delivered[number] })
-		if len(lost) > 0 {
+		if lost := l.ledger.Select(ledger.Message.IsLost); len(lost) > 0 {
 			return fmt.Errorf("%s%d of %d confirmed messages are lost, first number %d", systemtest.BrokenPromise, len(lost), confirmed, lost[0])
 		}
 		return nil
 	})
-	l.note("all %d confirmed messages arrived", confirmed)
+	l.note("none of %d confirmed messages is lost without an excuse", confirmed)
 }

@@ -39,10 +39,7 @@ func playStaticShovels(t *testing.T, program launch.Program, config launch.Confi
 	path := filepath.Join(config.Dir, "advanced.config")
 	must(t, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), "PORT", fmt.Sprint(config.AMQPPort))), 0o600))
 	t.Setenv("RABBITMQ_ADVANCED_CONFIG_FILE", path)
-	running, err := launch.Start(t.Context(), program, config)
-	must(t, err)
-	defer running.Kill()
-	s := &site{t: t, broker: running}
+	s := &site{t: t, broker: systemtest.Start(t, program, config)}
 
 	api := systemtest.API{URL: s.broker.HTTPURL() + "/mq/api/"}
 	wait.Until(t, "four static shovels that run, without a vhost or a password", func() error {

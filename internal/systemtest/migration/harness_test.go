@@ -1,7 +1,6 @@
 package migration
 
 import (
-	"context"
 	"fmt"
 	"net/url"
 	"testing"
@@ -13,10 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// startTime limits the start of a broker. On a loaded machine, RabbitMQ needs minutes.
-const startTime = 5 * time.Minute
-
-// patience limits every other wait of a test.
+// patience limits every wait of a test.
 const patience = 2 * time.Minute
 
 // The logins at the old broker. The migration must bring each user with its password.
@@ -51,17 +47,7 @@ func startSite(t *testing.T, program launch.Program, n int) *site {
 func startSiteWith(t *testing.T, program launch.Program, config launch.Config, n int) *site {
 	t.Helper()
 	config.Dir, config.HTTP = t.TempDir(), true
-	ctx, cancel := context.WithTimeout(t.Context(), startTime)
-	defer cancel()
-	cluster, err := launch.StartCluster(ctx, program, config, n)
-	must(t, err)
-	t.Cleanup(func() {
-		cluster.Kill()
-		if t.Failed() {
-			t.Logf("the output of %s ends with:\n%s", program.Name(), cluster.Tail(2000))
-		}
-	})
-	return &site{t: t, brokers: cluster.Brokers}
+	return &site{t: t, brokers: systemtest.StartCluster(t, program, config, n).Brokers}
 }
 
 // startRabbitMQ starts the old broker, with its users.
@@ -94,11 +80,7 @@ func (s *site) addVhost(name string) {
 // restart starts broker i again after a kill.
 func (s *site) restart(i int) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), startTime)
-	defer cancel()
-	b, err := launch.Start(ctx, s.brokers[i].Program, s.brokers[i].Config)
-	must(s.t, err)
-	s.brokers[i] = b
+	s.brokers[i] = systemtest.Start(s.t, s.brokers[i].Program, s.brokers[i].Config)
 }
 
 // urls returns an AMQP URL for each broker.

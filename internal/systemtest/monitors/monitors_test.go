@@ -124,11 +124,9 @@ func start(t *testing.T, program launch.Program) *subject {
 	} else { // Nagios's checks know no other name.
 		config.Enter = func() []string { return []string{"env", "RABBITMQ_NODENAME=rabbit@localhost"} }
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 3*wait.Patience)
+	b := systemtest.Start(t, program, config)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
-	b, err := launch.Start(ctx, program, config)
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
 	s := &subject{Broker: b, metrics: "http://" + free[0]}
 	var overview struct{ Node string }
 	testsupport.Must(t, s.api().Get(ctx, "overview", &overview))

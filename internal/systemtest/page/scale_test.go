@@ -31,9 +31,7 @@ func TestMeasureAnOrdinaryCluster(t *testing.T) {
 // TestMeasureALargeBroker measures the page with many queues and connections.
 func TestMeasureALargeBroker(t *testing.T) {
 	systemtest.Suite(t)
-	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 1)
-	must(t, err)
-	t.Cleanup(cluster.Kill)
+	cluster := systemtest.StartCluster(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 1)
 	var many []object
 	for i := range queues {
 		many = append(many, queue(fmt.Sprintf("q.%05d", i), nil))

@@ -22,9 +22,7 @@ type object = map[string]any
 // clients can cause. Messages flow until the test ends.
 func startScene(t *testing.T) *launch.Cluster {
 	t.Helper()
-	cluster, err := launch.StartCluster(t.Context(), launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 3)
-	must(t, err)
-	t.Cleanup(cluster.Kill)
+	cluster := systemtest.StartCluster(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{Dir: t.TempDir()}, 3)
 	define(t, cluster.Brokers[0], topology())
 	define(t, cluster.Brokers[0], administration())
 	var clients sync.WaitGroup

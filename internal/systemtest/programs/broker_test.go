@@ -3,7 +3,6 @@
 package programs
 
 import (
-	"context"
 	"fmt"
 	"syscall"
 	"testing"
@@ -34,12 +33,8 @@ func newBroker(t *testing.T) *broker {
 
 func (b *broker) start(args ...string) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
-	defer cancel()
 	b.config.Args = args
-	started, err := launch.Start(ctx, launch.MirrorMQ{Binary: systemtest.Binary(b.t)}, b.config)
-	must(b.t, err)
-	b.t.Cleanup(started.Kill)
+	started := systemtest.Start(b.t, launch.MirrorMQ{Binary: systemtest.Binary(b.t)}, b.config)
 	b.Broker, b.config = started, started.Config
 }
 

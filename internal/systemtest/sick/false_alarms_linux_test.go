@@ -48,7 +48,7 @@ func TestMeasureFalseAlarms(t *testing.T) {
 				t.Errorf("%s: all clients should stay, and get their messages: %v", phase.name, err)
 			}
 			printRow(phase.name, from.Sub(began).Round(time.Second).String(), l.longestWait(from).Round(time.Millisecond).String(),
-				fmt.Sprint(l.ledger.nacks()), sentAway)
+				fmt.Sprint(l.nacks.Load()), sentAway)
 			l.stop()
 		}
 	})

@@ -53,7 +53,7 @@ func TestMeasureHungDisk(t *testing.T) {
 		hangFor(t, c, l, cmp.Or(*duration, 10*time.Minute))
 		awaitReturn(t, c)
 		testsupport.Must(t, l.verify())
-		if nacks := l.ledger.nacks(); nacks > 0 {
+		if nacks := l.nacks.Load(); nacks > 0 {
 			t.Errorf("%d messages were nacked, want none", nacks)
 		}
 		printPeaks(t, c)
@@ -207,7 +207,7 @@ func awaitReturn(t *testing.T, c *cluster) {
 	url := c.URLs()[victim]
 	l := startLoad(t, loadConfig{urls: []string{url}, declareAt: url, rate: lightRate, declarers: 1})
 	testsupport.Must(t, l.verify())
-	if nacks := l.ledger.nacks(); nacks > 0 {
+	if nacks := l.nacks.Load(); nacks > 0 {
 		t.Errorf("b3 nacked %d messages after its return, want none", nacks)
 	}
 	l.stop()

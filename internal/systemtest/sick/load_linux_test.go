@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -40,7 +41,9 @@ type loadConfig struct {
 type load struct {
 	loadConfig
 	confirms, declares timings
-	ledger             *ledger
+	// The load generator's own check won't do: it rejects the redeliveries of a failover, and needs a run of a fixed length.
+	ledger ledger.Ledger[string]
+	nacks  atomic.Int64
 
 	cancel  context.CancelCauseFunc
 	ended   <-chan struct{}
@@ -54,7 +57,9 @@ func startLoad(t *testing.T, config loadConfig) *load {
 	all := bench.Scenarios()
 	s := all[slices.IndexFunc(all, func(s bench.Named) bool { return s.Name == "typical" })].Scenario
 	ctx, cancel := context.WithCancelCause(context.Background())
-	l := &load{loadConfig: config, ledger: newLedger(s.Queues / s.Topics), cancel: cancel, ended: ctx.Done()}
+	l := &load{loadConfig: config, cancel: cancel, ended: ctx.Done()}
+	copies := s.Queues / s.Topics
+	l.ledger.Forgets = func(m ledger.Message) bool { return m.Nacked || (m.Confirmed && m.Sources() == copies) }
 	l.cause = func() error { return context.Cause(ctx) }
 	t.Cleanup(l.stop)
 	s.Rate, s.Driver = config.rate, recorder{load: l}
@@ -140,7 +145,28 @@ func (l *load) await(check func() error) error {
 // verify waits until all messages so far are answered, and the confirmed ones have reached their queues.
 func (l *load) verify() error {
 	now := time.Now()
-	return l.await(func() error { return l.ledger.check(now) })
+	return l.await(func() error {
+		// The unanswered ones come first, so that a confirm between the two looks hides no message.
+		unanswered := l.ledger.Select(func(m ledger.Message) bool { return m.Published.Before(now) && m.IsUnanswered() })
+		// The ledger has forgotten the confirmed messages that have reached all their queues.
+		undelivered := l.ledger.Select(func(m ledger.Message) bool { return m.Published.Before(now) && m.Confirmed })
+		if len(undelivered)+len(unanswered) > 0 {
+			return fmt.Errorf("%d confirmed messages are missing in a queue, and %d publishes have no answer", len(undelivered), len(unanswered))
+		}
+		return nil
+	})
+}
+
+// idOf returns the start of a body, which is unique.
+func idOf(body []byte) string { return string(body[:bench.MinimumSize]) }
+
+func (l *load) answered(id string, ack bool) {
+	if ack {
+		l.ledger.Confirm(id)
+		return
+	}
+	l.nacks.Add(1)
+	l.ledger.Nack(id)
 }
 
 // longestWait returns the longest time of a confirm or a declare that has begun since the given time.
@@ -176,7 +202,7 @@ func (keepingAdmin) Delete(driver.Topology) error { return nil }
 
 func (r recorder) OpenConsumer(url string, from driver.Route, prefetch int, deliver func(driver.Delivery)) (driver.Consumer, error) {
 	return r.Lean.OpenConsumer(url, from, prefetch, func(d driver.Delivery) {
-		r.load.ledger.deliver(messageID(d.Body), from.Queue)
+		r.load.ledger.Deliver(idOf(d.Body), from.Queue, d.Redelivered)
 		deliver(d)
 	})
 }
@@ -187,7 +213,7 @@ func (r recorder) OpenPublisher(url string, to driver.Route, confirmed func(tag 
 	p.Publisher, err = r.Lean.OpenPublisher(url, to, func(tag uint64, multiple, ack bool) {
 		if sent := p.unconfirmed.Swap(nil); sent != nil {
 			sent.end()
-			r.load.ledger.confirm(sent.id, ack)
+			r.load.answered(sent.id, ack)
 		}
 		confirmed(tag, multiple, ack)
 	})
@@ -202,12 +228,12 @@ type recordedPublisher struct {
 }
 
 type sentMessage struct {
-	id  messageID
+	id  string
 	end func()
 }
 
 func (p *recordedPublisher) Publish(persistent bool, body []byte) error {
-	p.load.ledger.publish(messageID(body))
-	p.unconfirmed.Store(&sentMessage{messageID(body), p.load.confirms.begin()})
+	p.load.ledger.Publish(idOf(body))
+	p.unconfirmed.Store(&sentMessage{idOf(body), p.load.confirms.begin()})
 	return p.Publisher.Publish(persistent, body)
 }

@@ -148,7 +148,7 @@ func play(t *testing.T, c *cluster, f fault, role string) outcome {
 	if err := l.verify(); err != nil {
 		t.Fatal(systemtest.BrokenPromise, err)
 	}
-	o.nacks = l.ledger.nacks()
+	o.nacks = int(l.nacks.Load())
 	return o
 }
 

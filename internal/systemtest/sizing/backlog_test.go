@@ -46,9 +46,7 @@ func TestSpaceComesBack(t *testing.T) {
 			<-minute
 			killed := cluster.Brokers[1]
 			killed.Kill()
-			restarted, err := launch.Start(t.Context(), killed.Program, killed.Config)
-			testsupport.Must(t, err)
-			cluster.Brokers[1] = restarted
+			cluster.Brokers[1] = systemtest.Start(t, killed.Program, killed.Config)
 			if got := largestUse(t, cluster); got.memory > restingMemory {
 				t.Errorf("after a restart, a broker has %v", got)
 			}

@@ -35,15 +35,7 @@ func startOurs(t *testing.T, brokers int, args ...string) *launch.Cluster {
 }
 
 func start(t *testing.T, program launch.Program, brokers int, args ...string) *launch.Cluster {
-	cluster, err := launch.StartCluster(t.Context(), program, launch.Config{Dir: t.TempDir(), Args: args}, brokers)
-	testsupport.Must(t, err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(cluster.Tail(4000))
-		}
-		cluster.Kill()
-	})
-	return cluster
+	return systemtest.StartCluster(t, program, launch.Config{Dir: t.TempDir(), Args: args}, brokers)
 }
 
 // use is what a broker takes, in bytes. The memory leaves out the program's file.

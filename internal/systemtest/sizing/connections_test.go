@@ -57,12 +57,10 @@ func startInHalfAGiB(t *testing.T, scheme string) (*launch.Broker, func() (*amqp
 	testsupport.Must(t, err)
 	authority := testcert.NewAuthority(t)
 	server, address := authority.Issue("server"), fmt.Sprintf("127.0.0.1:%d", port)
-	b, err := launch.Start(t.Context(), launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{
+	b := systemtest.Start(t, launch.MirrorMQ{Binary: systemtest.Binary(t)}, launch.Config{
 		Dir: t.TempDir(), Enter: group.Enter,
 		Args: []string{"--amqps", address, "--tls-cert", server.CertFile, "--tls-key", server.KeyFile},
 	})
-	testsupport.Must(t, err)
-	t.Cleanup(b.Kill)
 	if scheme == "amqp" {
 		return b, func() (*amqp091.Connection, error) { return amqp091.Dial(b.URL()) }
 	}

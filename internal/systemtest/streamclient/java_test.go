@@ -2,26 +2,18 @@ package streamclient
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"testing"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
-	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/systemtest/testcluster"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-func startCluster(t *testing.T, brokers int) (c *testcluster.Cluster) {
-	config := testcluster.Config{Binary: systemtest.Binary(t), Dir: t.ArtifactDir(), Brokers: brokers, Direct: true, Stream: true}
-	testsupport.SetUp(t, time.Minute, func(ctx context.Context) (err error) {
-		c, err = testcluster.Start(ctx, config)
-		return err
-	})
-	t.Cleanup(c.Close)
-	return c
+func startCluster(t *testing.T, brokers int) *testcluster.Cluster {
+	return testcluster.SetUp(t, testcluster.Config{Dir: t.ArtifactDir(), Brokers: brokers, Direct: true, Stream: true})
 }
 
 func TestAMQPReadsEachCompressionOfTheJavaClient(t *testing.T) {

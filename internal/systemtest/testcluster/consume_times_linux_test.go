@@ -37,9 +37,7 @@ type consumeRig struct {
 
 func newConsumeRig(t *testing.T, program string) consumeRig {
 	dir := t.TempDir()
-	broker, err := launch.Start(t.Context(), launch.MirrorMQ{Binary: program}, launch.Config{Dir: dir})
-	testsupport.Must(t, err)
-	t.Cleanup(broker.Kill)
+	broker := systemtest.Start(t, launch.MirrorMQ{Binary: program}, launch.Config{Dir: dir})
 	return consumeRig{t, program, dir, fmt.Sprintf("amqp://guest:guest@127.0.0.1:%d/", broker.Config.AMQPPort)}
 }
 

@@ -107,9 +107,7 @@ func newReturning(ctx context.Context, t *testing.T, program launch.Program, c r
 	if isRabbit {
 		peer.RabbitMQ(t)
 	}
-	cluster, err := launch.StartCluster(ctx, program, launch.Config{Dir: directory(t)}, 3)
-	testsupport.Must(t, err)
-	t.Cleanup(cluster.Kill)
+	cluster := systemtest.StartCluster(t, program, launch.Config{Dir: directory(t)}, 3)
 	r := &returning{returnCase: c, t: t, cluster: cluster, away: cluster.Brokers[2].Config, isRabbit: isRabbit}
 	for _, b := range cluster.Brokers[:2] {
 		r.living = append(r.living, &Broker{

@@ -17,25 +17,9 @@ import (
 )
 
 // start starts three brokers, which speak all protocols.
-func start(t *testing.T) (c *testcluster.Cluster) {
+func start(t *testing.T) *testcluster.Cluster {
 	t.Helper()
-	config := testcluster.Config{Binary: systemtest.Binary(t), Dir: t.TempDir(), Brokers: 3, MQTT: true, STOMP: true, Stream: true}
-	testsupport.SetUp(t, wait.Patience, func(ctx context.Context) (err error) {
-		c, err = testcluster.Start(ctx, config)
-		return err
-	})
-	t.Cleanup(func() {
-		c.Close()
-		for _, problem := range c.Problems() {
-			t.Error(problem)
-		}
-		if t.Failed() {
-			for _, b := range c.Brokers {
-				t.Logf("the last output of %s:\n%s", b.Name, b.Tail(3000))
-			}
-		}
-	})
-	return c
+	return testcluster.SetUp(t, testcluster.Config{Brokers: 3, MQTT: true, STOMP: true, Stream: true})
 }
 
 // patiently returns a context that ends long after a step should have.

@@ -2,11 +2,12 @@ package migration
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 )
 
 // side is the old broker or the new cluster.
@@ -28,18 +29,14 @@ type delivery struct {
 	id      int
 	side    side
 	flagged bool // the copy had the redelivered flag, or the header that stands for the flag
-	// inDoubt means that a kill may have lost the consumer's ack. The broker then delivers the message
-	// again, and the migration is not the cause.
-	inDoubt bool
 }
 
 // account records the messages of one queue. It is safe for concurrent use.
 type account struct {
-	mu struct {
+	ledger ledger.Ledger[int]
+	mu     struct {
 		sync.Mutex
 		publishers int
-		confirmed  map[int]bool
-		deliveries []delivery
 		complaints []string
 	}
 }
@@ -52,20 +49,9 @@ func (a *account) newPublisher() int {
 	return a.mu.publishers * idsPerPublisher
 }
 
-func (a *account) confirm(id int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.mu.confirmed == nil {
-		a.mu.confirmed = map[int]bool{}
-	}
-	a.mu.confirmed[id] = true
-}
+func (a *account) confirm(id int) { a.ledger.Confirm(id) }
 
-func (a *account) receive(d delivery) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.mu.deliveries = append(a.mu.deliveries, d)
-}
+func (a *account) receive(d delivery) { a.ledger.Deliver(d.id, d.side.String(), d.flagged) }
 
 // complain records that a message has arrived damaged.
 func (a *account) complain(format string, args ...any) {
@@ -76,30 +62,21 @@ func (a *account) complain(format string, args ...any) {
 	}
 }
 
-// doubt records that a side was killed. Call it when the side has recovered.
-func (a *account) doubt(killed side) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for i, d := range a.mu.deliveries {
-		a.mu.deliveries[i].inDoubt = d.inDoubt || d.side == killed
-	}
-}
+// doubt records that a side was killed, which may have lost its consumers' acks. The migration is not the cause of those
+// repeats. Call it when the side has recovered.
+func (a *account) doubt(killed side) { a.ledger.Doubt(killed.String()) }
 
 // newest returns the highest confirmed id, or 0.
-func (a *account) newest() (id int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for confirmed := range a.mu.confirmed {
-		id = max(id, confirmed)
-	}
-	return id
+func (a *account) newest() int {
+	return slices.Max(append(a.ledger.Select(ledger.Message.IsConfirmed), 0))
 }
 
 // arrivedAfter reports whether a message with a higher id than the given one has arrived on a side.
 func (a *account) arrivedAfter(id int, on side) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.ContainsFunc(a.mu.deliveries, func(d delivery) bool { return d.id > id && d.side == on })
+	arrived := a.ledger.Select(func(m ledger.Message) bool {
+		return slices.ContainsFunc(m.Deliveries, func(d ledger.Delivery) bool { return d.From == on.String() })
+	})
+	return len(arrived) > 0 && slices.Max(arrived) > id
 }
 
 // verdict is the result of checking an account.
@@ -114,29 +91,15 @@ type verdict struct {
 func (a *account) judge(twice int, ordered bool) verdict {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	v := verdict{confirmed: len(a.mu.confirmed), broken: slices.Clone(a.mu.complaints)}
-	missing, certain, unflagged := maps.Clone(a.mu.confirmed), map[int]bool{}, map[int]bool{}
-	var repeated, early []int
-	last := 0
-	for _, d := range a.mu.deliveries {
-		delete(missing, d.id)
-		if !d.inDoubt && certain[d.id] {
-			v.extra++
-		}
-		certain[d.id] = certain[d.id] || !d.inDoubt
-		if d.flagged {
-			continue
-		}
-		if unflagged[d.id] {
-			repeated = append(repeated, d.id)
-		} else if ordered && d.id < last {
-			early = append(early, last)
-		}
-		unflagged[d.id], last = true, d.id
+	v := verdict{confirmed: len(a.ledger.Select(ledger.Message.IsConfirmed)), broken: slices.Clone(a.mu.complaints)}
+	for _, id := range a.ledger.Select(func(m ledger.Message) bool { return m.ExtraCopies() > 0 }) {
+		v.extra += a.ledger.Message(id).ExtraCopies()
 	}
-	v.report("confirmed messages are missing", slices.Sorted(maps.Keys(missing)))
-	v.report("messages came twice without the redelivered flag", repeated)
-	v.report("messages overtook earlier ones", early)
+	v.report("confirmed messages are missing", a.ledger.Select(ledger.Message.IsLost))
+	v.report("messages came twice without the redelivered flag", a.ledger.Select(ledger.Message.IsRepeatedWithoutFlag))
+	if ordered {
+		v.report("messages were overtaken by later ones", a.ledger.Overtaken())
+	}
 	if v.extra > twice {
 		v.broken = append(v.broken, fmt.Sprintf("%d extra copies arrived, but the command reported at most %d", v.extra, twice))
 	}
@@ -149,7 +112,7 @@ func (v *verdict) report(problem string, ids []int) {
 	}
 }
 
-func TestTheLedgerFindsEachBrokenPromise(t *testing.T) {
+func TestAnAccountFindsEachBrokenPromise(t *testing.T) {
 	for name, c := range map[string]struct {
 		deliveries []delivery
 		twice      int
@@ -160,8 +123,7 @@ func TestTheLedgerFindsEachBrokenPromise(t *testing.T) {
 		"a reported copy":     {[]delivery{{id: 1, flagged: true}, {id: 1}, {id: 2}}, 1, ""},
 		"an unreported copy":  {[]delivery{{id: 1}, {id: 2}, {id: 1, flagged: true}}, 0, "extra copies"},
 		"a copy with no flag": {[]delivery{{id: 1}, {id: 2}, {id: 2}}, 1, "without the redelivered flag"},
-		"a lost ack":          {[]delivery{{id: 1, inDoubt: true}, {id: 2}, {id: 1, flagged: true}}, 0, ""},
-		"a wrong order":       {[]delivery{{id: 2}, {id: 1}}, 0, "overtook"},
+		"a wrong order":       {[]delivery{{id: 2}, {id: 1}}, 0, "overtaken"},
 	} {
 		var a account
 		a.confirm(1)
@@ -171,7 +133,7 @@ func TestTheLedgerFindsEachBrokenPromise(t *testing.T) {
 		}
 		got := strings.Join(a.judge(c.twice, true).broken, "; ")
 		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
-			t.Errorf("%s: the ledger says %q, want %q", name, got, c.want)
+			t.Errorf("%s: the account says %q, want %q", name, got, c.want)
 		}
 	}
 }
