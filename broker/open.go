@@ -88,7 +88,8 @@ func (b *Broker) openRaft(l *raftgroup.Loop, g entry.GroupID, in stores, from ra
 		Group: g, Node: node, Log: in.checkpoints, Logger: b.logger, Last: from.At, MinBytes: b.config.Machine.Scale.CheckpointBytes,
 		AllPresent: func() bool { return b.cluster.Peers.ReachesAllOf(g) },
 		// Every release must be able to read the topology's head, so that it can name the level of data that it refuses.
-		KeepsHistory: func() bool { return g != entry.Topology && b.metadata.FormatLevel() >= topology.TermHistoryLevel },
+		KeepsHistory: g != entry.Topology,
+		MayWrite:     func() bool { return g == entry.Topology || b.metadata.FormatLevel() >= topology.LowestLevel },
 	})
 	if err := b.cluster.Elections.AddGroup(l, checkpoints); err != nil {
 		return nil, nil, fmt.Errorf("group %d: %w", g, err)

@@ -15,8 +15,7 @@ import (
 
 const (
 	checkpointMagic = "MMQC"
-	// checkpointVersion is the newest version. Snapshot.version chooses the version to write, and
-	// doc.go describes the older ones.
+	// Only checkpointVersion is written. Restore also reads the earlier ones, down to oldestCheckpointVersion.
 	checkpointVersion       = 14
 	movedAwayVersion        = 14 // the first version with the queues that have moved away
 	copiesVersion           = 13 // the first version with the contents that are copied for a move
@@ -125,8 +124,7 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	slices.SortFunc(s.queues, func(a, b queueImage) int { return cmp.Compare(a.id, b.id) })
 
 	out := &blockWriter{w: w, buf: make([]byte, 0, checkpointBuffer)}
-	version := s.version()
-	b := append(append(out.buf, checkpointMagic...), version)
+	b := append(append(out.buf, checkpointMagic...), checkpointVersion)
 	b = binary.AppendUvarint(b, s.applied)
 	b = binary.LittleEndian.AppendUint64(b, uint64(s.now))
 	b = binary.AppendUvarint(b, uint64(len(s.sessions)))
@@ -143,58 +141,27 @@ func (s *Snapshot) Checkpoint(w io.Writer) error {
 	}
 	b = binary.AppendUvarint(out.flush(b), uint64(len(s.queues)))
 	for i := range s.queues {
-		b = s.queues[i].append(out, b, version)
+		b = s.queues[i].append(out, b)
 	}
-	if version >= copiesVersion {
-		b = appendCopies(out, b, s.copies)
-	}
-	if version >= movedAwayVersion {
-		b = appendMovedAway(out, b, s.movedAway)
-	}
+	b = appendCopies(out, b, s.copies)
+	b = appendMovedAway(out, b, s.movedAway)
 	b = s.entryTimes.append(out, b, appendTime)
 	b = binary.AppendUvarint(out.flush(b), uint64(len(s.producers)))
 	for i := range s.producers {
-		b = s.producers[i].append(out, b, version)
+		b = s.producers[i].append(out, b)
 	}
 	b = append(b, checkpointEnd...)
 	out.write(b)
 	return out.err
 }
 
-// version returns the oldest checkpoint version that can hold the state. As a result, an older
-// broker that can read all applied ops can also read the checkpoint.
-func (s *Snapshot) version() byte {
-	switch {
-	case len(s.movedAway) > 0:
-		return movedAwayVersion
-	case len(s.copies) > 0:
-		return copiesVersion
-	case slices.ContainsFunc(s.producers, producerImage.hasQueueWindows):
-		return 12
-	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return len(p.epochWindows) > 0 }):
-		return 11
-	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return len(q.sections) > 0 }):
-		return 10
-	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.departed || q.dead.count > 0 || !q.received[deadLetters].empty() }):
-		return 9
-	case slices.ContainsFunc(s.queues, func(q queueImage) bool { return q.arrival != nil }):
-		return 8
-	case slices.ContainsFunc(s.producers, func(p producerImage) bool { return p.hasUser }):
-		return 7
-	}
-	return oldestCheckpointVersion
-}
-
-func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
+func (q *queueImage) append(out *blockWriter, b []byte) []byte {
 	b = out.flush(b)
 	b = binary.LittleEndian.AppendUint64(b, uint64(q.id))
 	b = varint.AppendBytes(b, q.settings.append(nil))
-	switch {
-	case version < 8: // These versions have no field for a relocated queue's arrival.
-	case q.arrival == nil:
-		b = append(b, 0)
-	default:
-		b = q.arrival.append(out, append(b, 1))
+	b = varint.AppendFlags(b, q.arrival != nil)
+	if q.arrival != nil {
+		b = q.arrival.append(out, b)
 	}
 	// Each priority level has its own range of ids, which starts just above the level's base.
 	q.eachLevel(func(l *Level, base uint64) {
@@ -203,32 +170,26 @@ func (q *queueImage) append(out *blockWriter, b []byte, version byte) []byte {
 			b = binary.AppendUvarint(b, uint64(id)-base)
 		}
 	})
-	b = q.appendMessages(out, b, version)
+	b = q.appendMessages(out, b)
 	b = q.expirations.append(out, b, appendTime)
 	b = q.sizes.append(out, b, appendUvarint32)
 	b = binary.AppendUvarint(out.flush(b), q.unacked.messages)
 	b = binary.AppendUvarint(b, q.unacked.bytes)
 	b = binary.AppendUvarint(b, q.capacity)
-	if version < 9 {
-		return b
-	}
 	b = q.dead.append(out, varint.AppendFlags(b, q.departed), appendLoggedDeath)
 	b = q.received[deadLetters].append(out, b)
-	if version < 10 {
-		return b
-	}
 	return appendSections(out, b, q.sections)
 }
 
 // appendMessages writes a message's id and log index as differences from the previous message's. The difference of
-// the indexes is signed, unless inLogOrder guarantees that it is never negative.
-func (q *queueImage) appendMessages(out *blockWriter, b []byte, version byte) []byte {
+// the indexes is signed.
+func (q *queueImage) appendMessages(out *blockWriter, b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(q.count))
 	var previousID, previousIndex uint64
 	for id, r := range pairs(q.chunks) {
 		b = out.flush(b)
 		b = binary.AppendUvarint(b, id-previousID)
-		b = binary.AppendUvarint(b, indexDelta(r.index(), previousIndex, q.inLogOrder(version)))
+		b = binary.AppendVarint(b, int64(r.index()-previousIndex))
 		b = binary.AppendUvarint(b, uint64(r.offset))
 		b = binary.AppendUvarint(b, uint64(r.size))
 		b = binary.AppendUvarint(b, uint64(r.deliveries()))
@@ -284,18 +245,15 @@ func (ps *producers) snapshot() []producerImage {
 	return images
 }
 
-func (p *producerImage) append(out *blockWriter, b []byte, version byte) []byte {
+func (p *producerImage) append(out *blockWriter, b []byte) []byte {
 	// The key is already encoded: it holds the vhost, the name and the user, if any, each after its size.
 	b = append(out.flush(b), p.key...)
-	// From version 7 on, a producer without a user is written with an empty user.
-	if version > 6 && !p.hasUser {
+	// A producer without a user is written with an empty user.
+	if !p.hasUser {
 		b = append(b, 0)
 	}
 	b = binary.LittleEndian.AppendUint64(out.flush(b), uint64(p.seen))
-	if version > 10 {
-		return p.appendWindows(out, b, version)
-	}
-	return p.window.append(out, b)
+	return p.appendWindows(out, b)
 }
 
 func (w *dedupWindow) append(out *blockWriter, b []byte) []byte {

@@ -484,16 +484,16 @@
 // with priorities, a message may be in an earlier entry than the previous message, so the difference
 // of their indexes is signed (z).
 //
-// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 13 are still in use:
+// No released broker wrote checkpoint versions 1 to 5. Versions 6 to 13 are still read:
 //
-//	6  has no field "user" in producers; written as long as no producer has a user
-//	7  has no arrivals; written as long as no queue has come from another group
-//	8  has no fields "departed", "deaths" and "received"; written as long as no queue uses them
-//	9  has no sections; written as long as no queue has one
-//	10 has one window in place of "windows"; written as long as no producer has a window with an epoch
-//	11 has no field "queue" in windows; written as long as no window belongs to one queue
-//	12 has no field "copies"; written as long as no queue is being copied to the group
-//	13 has no field "moved away"; written as long as no move has taken a queue from the group
+//	6  has no field "user" in producers
+//	7  has no arrivals
+//	8  has no fields "departed", "deaths" and "received"
+//	9  has no sections
+//	10 has one window in place of "windows"
+//	11 has no field "queue" in windows
+//	12 has no field "copies"
+//	13 has no field "moved away"
 //
 // The checkpoint does not store how many messages refer to each entry. That number is recomputed from the
 // messages, so it can't disagree with them. The checkpoint has no checksum, because its file has one.

@@ -237,8 +237,9 @@ func TestCheckpointsOfUnknownVersionsAreRefused(t *testing.T) {
 		checkpoint := bytes.Clone(b.Bytes())
 		checkpoint[len(checkpointMagic)] = version
 		for _, first := range []byte{copiesVersion, movedAwayVersion} {
-			if version >= first { // The counts before the end are all 0, and this version has one more.
-				checkpoint = slices.Insert(checkpoint, len(checkpoint)-len(checkpointEnd), 0)
+			if version < first { // The counts before the end are all 0, and this version has one fewer.
+				end := len(checkpoint) - len(checkpointEnd)
+				checkpoint = slices.Delete(checkpoint, end-1, end)
 			}
 		}
 		_, err := Restore(bytes.NewReader(checkpoint))

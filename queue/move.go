@@ -154,7 +154,7 @@ func appendCopies(out *blockWriter, b []byte, images []queueImage) []byte {
 		c := &images[i]
 		b = binary.LittleEndian.AppendUint64(out.flush(b), uint64(c.id))
 		b = binary.AppendUvarint(b, c.fence.epoch)
-		b = c.appendMessages(out, b, copiesVersion)
+		b = c.appendMessages(out, b)
 	}
 	return b
 }

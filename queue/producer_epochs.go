@@ -162,8 +162,8 @@ func (p *producer) addToWindow(scope windowScope, op *Op) {
 	w.addPublish(op)
 }
 
-// appendWindows encodes the producer's windows for a checkpoint from version 11 on.
-func (p *producerImage) appendWindows(out *blockWriter, b []byte, version byte) []byte {
+// appendWindows encodes the producer's windows for a checkpoint.
+func (p *producerImage) appendWindows(out *blockWriter, b []byte) []byte {
 	windows := p.epochWindows
 	if p.window.highest != 0 {
 		windows = append([]epochWindow{{dedupWindow: p.window}}, windows...)
@@ -171,9 +171,7 @@ func (p *producerImage) appendWindows(out *blockWriter, b []byte, version byte) 
 	b = binary.AppendUvarint(out.flush(b), uint64(len(windows)))
 	for i := range windows {
 		b = binary.AppendUvarint(out.flush(b), windows[i].epoch)
-		if version > 11 {
-			b = binary.AppendUvarint(b, uint64(windows[i].queue))
-		}
+		b = binary.AppendUvarint(b, uint64(windows[i].queue))
 		b = windows[i].append(out, b)
 	}
 	return b

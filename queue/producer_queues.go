@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"slices"
-
-	"github.com/mirrormq/mirrormq/internal/model/entry"
-)
+import "github.com/mirrormq/mirrormq/internal/model/entry"
 
 // A broker may submit a producer's publish before it has checked that its routes are current. If the route turns
 // out to lack a queue, the client is told that the publish has failed, although the other queues have stored it.
@@ -40,10 +36,4 @@ func (p *producer) allQueuesHave(op *Op) bool {
 		}
 	}
 	return op.Queues() > 0
-}
-
-// hasQueueWindows reports whether the producer has a window for a single queue. Only checkpoints from version 12 on
-// can store such a window.
-func (p producerImage) hasQueueWindows() bool {
-	return slices.ContainsFunc(p.epochWindows, func(w epochWindow) bool { return w.queue != 0 })
 }

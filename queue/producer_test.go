@@ -125,10 +125,6 @@ func TestSequencesAreTrackedPerUser(t *testing.T) {
 func TestARetryAfterTheUpgradeIsDeduplicated(t *testing.T) {
 	p := newProducerTest(t)
 	p.apply(1, publishAs("", "p", 1, 2))
-	var b bytes.Buffer
-	if err := p.m.Checkpoint(&b); err != nil || b.Bytes()[len(checkpointMagic)] != 6 {
-		t.Errorf("Checkpoint returned %v and wrote version %d, want version 6, which 0.1.0 reads", err, b.Bytes()[len(checkpointMagic)])
-	}
 	p.apply(2, publishAs("shop", "p", 2, 3))
 	p.expect(3, 0, 1)
 	p.m = restored(t, p.m)

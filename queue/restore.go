@@ -143,17 +143,6 @@ func (q *queueState) inLogOrder(version byte) bool {
 	return version < 10 && q.lower == nil && q.arrival == nil
 }
 
-// indexDelta encodes a message's entry index for a checkpoint, relative to the index of the previous
-// message. The difference may be negative unless id order is log order.
-func indexDelta(index, previous uint64, inLogOrder bool) uint64 {
-	d := index - previous
-	if inLogOrder {
-		return d
-	}
-	// This is the zigzag encoding of a signed number, as in binary.AppendVarint: 0, -1, 1, -2 become 0, 1, 2, 3.
-	return d<<1 ^ -(d >> 63)
-}
-
 // indexAfter decodes what indexDelta returned.
 func indexAfter(previous, delta uint64, inLogOrder bool) uint64 {
 	if inLogOrder {

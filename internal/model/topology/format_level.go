@@ -33,8 +33,7 @@ const HoldEpochLevel = 5
 // deleted vhost, and none for the vhost's queues and exchanges.
 const ObservationLevel = 6
 
-// TermHistoryLevel is the format level from which a queue group's checkpoint holds the history of terms. A broker may
-// write a checkpoint before it has raised its cluster to LowestLevel, and must not drop the history then.
+// TermHistoryLevel is the format level from which a queue group's checkpoint holds the history of terms.
 const TermHistoryLevel = 6
 
 // ProvedSecretLevel is the format level from which every member sends a proof of its secret on external NATS.

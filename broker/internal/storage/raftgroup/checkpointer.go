@@ -58,8 +58,11 @@ type CheckpointConfig struct {
 	Last entry.Position
 	// MinBytes is how much the log must grow between checkpoints. Zero means minCheckpointBytes.
 	MinBytes int64
-	// KeepsHistory reports whether checkpoints may hold the history of terms. Nil means that they may not.
-	KeepsHistory func() bool
+	// KeepsHistory makes the checkpoints hold the history of terms.
+	KeepsHistory bool
+	// MayWrite is false while an earlier release may still have to open the log, and couldn't read a checkpoint of this
+	// one. It may be nil.
+	MayWrite func() bool
 	// AllPresent reports whether every broker with a replica is reachable. It may be nil.
 	AllPresent func() bool
 }
@@ -151,7 +154,7 @@ func (k *Checkpointer) RequestAtOnce() {
 // replicate.Node.RetainFrom bounds that delay. l is the group's loop.
 func (k *Checkpointer) AfterRound(l *Loop) {
 	isCalm, rests := k.rest.look(l.lastRound)
-	if k.ready == nil && !k.writing() && (k.due() || (isCalm && k.wouldFreeMuch())) {
+	if k.ready == nil && !k.writing() && (k.due() || (isCalm && k.wouldFreeMuch())) && k.mayWrite() {
 		k.requested = false
 		at, write := k.Capture()
 		k.ready = &readyCheckpoint{at, write, k.state.Weight()}
@@ -183,7 +186,7 @@ func (k *Checkpointer) AfterRound(l *Loop) {
 // Another goroutine may call the function.
 func (k *Checkpointer) Capture() (at entry.Position, write func(io.Writer) error) {
 	head := Head{Members: k.config.Node.Members()}
-	if k.config.KeepsHistory != nil && k.config.KeepsHistory() {
+	if k.config.KeepsHistory {
 		head.History = k.config.Node.History()
 	}
 	return k.applied, WithHead(head, k.state.Snapshot())
@@ -224,6 +227,8 @@ func (k *Checkpointer) Installed(at entry.Position, size int64, err error) {
 // HoldsState reports whether a captured state waits to be written, and so keeps its memory.
 func (k *Checkpointer) HoldsState() bool { return k.ready != nil || k.writing() }
 
+func (k *Checkpointer) mayWrite() bool { return k.config.MayWrite == nil || k.config.MayWrite() }
+
 func (k *Checkpointer) writing() bool {
 	return k.written != nil && !base.IsClosed(k.written)
 }
@@ -239,7 +244,7 @@ func (k *Checkpointer) Wait() {
 // called after the loop has ended.
 func (k *Checkpointer) WriteLast() error {
 	k.Wait()
-	if k.grown == 0 || k.applied == k.last {
+	if k.grown == 0 || k.applied == k.last || !k.mayWrite() {
 		return nil
 	}
 	_, err := k.write(k.Capture())

@@ -78,12 +78,11 @@ func (weighedState) Snapshot() func(io.Writer) error { return func(io.Writer) er
 func TestACheckpointHasTheHistoryOnlyIfItsFormatMay(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		keeps func() bool
+		keeps bool
 		want  replicate.History
 	}{
-		{"by default", nil, nil},
-		{"at a low format level", func() bool { return false }, nil},
-		{"at a high format level", func() bool { return true }, startHistory},
+		{"for the topology", false, nil},
+		{"for queues", true, startHistory},
 	} {
 		k := NewCheckpointer(CheckpointConfig{Node: startNode(t, 1, 2, 3), KeepsHistory: c.keeps})
 		k.SetState(weighedState{})
@@ -118,5 +117,32 @@ func TestAHeadWithABadHistoryIsRefused(t *testing.T) {
 		if _, _, err := ReadHead(bytes.NewReader(file)); err == nil {
 			t.Errorf("a head with %s is read, want an error", name)
 		}
+	}
+}
+
+// checkpointCounter counts the checkpoints that it gets.
+type checkpointCounter struct {
+	CheckpointLog
+	checkpoints int
+}
+
+func (l *checkpointCounter) Checkpoint(entry.GroupID, entry.Position, func(io.Writer) error) error {
+	l.checkpoints++
+	return nil
+}
+
+func TestNoCheckpointIsWrittenWhileAnEarlierReleaseMayOpenTheLog(t *testing.T) {
+	store, mayWrite := new(checkpointCounter), false
+	k := NewCheckpointer(CheckpointConfig{Node: startNode(t, 1, 2, 3), Log: store, MayWrite: func() bool { return mayWrite }})
+	k.SetState(weighedState{})
+	k.EntryApplied(1, 9, 1)
+	k.Request()
+	k.AfterRound(new(Loop))
+	for want := range 2 {
+		testsupport.Must(t, k.WriteLast())
+		if store.checkpoints != want || k.HoldsState() {
+			t.Fatalf("with MayWrite %t, the log has %d checkpoints, want %d", mayWrite, store.checkpoints, want)
+		}
+		mayWrite = true
 	}
 }
