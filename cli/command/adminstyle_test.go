@@ -91,9 +91,9 @@ func TestNamesAndBodiesMayContainAnEqualsSign(t *testing.T) {
 	run := brokerShell(t)
 	run("queue declare name=x").Want(t, exit.Usage, "write -- before it")
 	for _, line := range []string{
-		"queue declare -- name=x", "queue declare name=x --passive", "declare queue queue=x", "declare queue type=a", "queue declare node=3",
+		"queue declare -- name=x", "queue declare name=x --passive", "queue declare queue=x", "queue declare type=a", "queue declare node=3",
 		"exchange declare source=e", "bind source=e queue=x -k k", "vhost add env=test", "publish --declare exchange=a hi",
-		"publish name=x routing_key=y", "publish queue=x payload=1", "publish -e source=e -k k routing_key=2", "purge name=x", "delete queue name=x",
+		"publish name=x routing_key=y", "publish queue=x payload=1", "publish -e source=e -k k routing_key=2", "purge name=x", "queue delete name=x",
 	} {
 		run(line).Want(t, exit.OK)
 	}

@@ -130,7 +130,6 @@ func commands() []*cli.Command {
 		category("Disaster recovery", apicommands.StandbyCommand(), apicommands.PromoteCommand(), serve.SalvageCommand()),
 		category("Move from RabbitMQ", apicommands.MigrateCommand(), serve.TranslateCommand()),
 		category("Tools", versionCommand(), completionCommand(), benchCommand(), serve.LogCommand()),
-		[]*cli.Command{hidden(amqpcommands.DeclareCommand()), hidden(amqpcommands.DeleteCommand())}, // These are older names of commands.
 	)
 }
 
@@ -143,25 +142,18 @@ func category(title string, commands ...*cli.Command) []*cli.Command {
 }
 
 // queueCommand groups all operations on queues, as the commands "exchange" and "user" do for their
-// objects. `declare queue` and `delete queue` are older names for two of these operations.
+// objects.
 func queueCommand() *cli.Command {
 	list := apicommands.QueuesCommand()
 	list.Name = "list"
 	return &cli.Command{Name: "queue", Usage: "manage queues: declare, list, show, purge, delete", Subcommands: []*cli.Command{
-		named(amqpcommands.DeclareCommand(), "queue", "declare"), list, apicommands.QueueShowCommand(),
-		amqpcommands.PurgeCommand(), named(amqpcommands.DeleteCommand(), "queue", "delete"),
+		amqpcommands.DeclareQueueCommand(), list, apicommands.QueueShowCommand(),
+		amqpcommands.PurgeCommand(), amqpcommands.DeleteQueueCommand(),
 	}}
 }
 
 func exchangeCommand() *cli.Command {
 	return &cli.Command{Name: "exchange", Usage: "manage exchanges: declare, list, delete", Subcommands: []*cli.Command{
-		named(amqpcommands.DeclareCommand(), "exchange", "declare"), apicommands.ExchangeListCommand(), named(amqpcommands.DeleteCommand(), "exchange", "delete"),
+		amqpcommands.DeclareExchangeCommand(), apicommands.ExchangeListCommand(), amqpcommands.DeleteExchangeCommand(),
 	}}
-}
-
-// named finds a subcommand in a group of commands, renames the subcommand and returns it.
-func named(group *cli.Command, subcommand, name string) *cli.Command {
-	c := group.Command(subcommand)
-	c.Name = name
-	return c
 }

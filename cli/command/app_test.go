@@ -65,11 +65,11 @@ func TestInvalidNamesAreRefusedAtOnce(t *testing.T) {
 	url, api := clitest.StartBroker(t)
 	long := strings.Repeat("q", 256)
 	for _, line := range []string{
-		"publish NAME x", "publish --declare NAME x", "consume NAME", "get NAME", "declare queue NAME", "declare exchange NAME",
-		"bind amq.direct NAME", "unbind amq.direct NAME", "purge NAME", "delete queue NAME", "delete exchange NAME",
+		"publish NAME x", "publish --declare NAME x", "consume NAME", "get NAME", "queue declare NAME", "exchange declare NAME",
+		"bind amq.direct NAME", "unbind amq.direct NAME", "purge NAME", "queue delete NAME", "exchange delete NAME",
 	} {
 		for name, want := range map[string]string{long: "256 bytes", "": ""} {
-			if line == "declare queue NAME" && name == "" {
+			if line == "queue declare NAME" && name == "" {
 				continue // The broker generates a name.
 			}
 			args := strings.Fields(line)
@@ -80,7 +80,7 @@ func TestInvalidNamesAreRefusedAtOnce(t *testing.T) {
 		}
 	}
 	clitest.Run(t, "", "queues", "", "--api", api).Want(t, exit.Usage, "the queue's name is empty")
-	clitest.Run(t, "", "declare", "queue", "q", "--arg", long+"=1", "--url", url).Want(t, exit.Usage, "256 bytes")
+	clitest.Run(t, "", "queue", "declare", "q", "--arg", long+"=1", "--url", url).Want(t, exit.Usage, "256 bytes")
 }
 
 func TestEveryCommandHasHelpWithExamples(t *testing.T) {
@@ -120,7 +120,7 @@ func TestCompletion(t *testing.T) {
 	// urfave/cli reads the words to complete directly from os.Args.
 	before := os.Args
 	t.Cleanup(func() { os.Args = before })
-	for line, want := range map[string]string{"": "publish\n", "declare": "queue\nexchange\n", "user": "list\nadd\npassword\ntags\npermit\nforbid\ndelete\n", "user add --pass": "--password-stdin\n", "publish --co": "--count\n"} {
+	for line, want := range map[string]string{"": "publish\n", "user": "list\nadd\npassword\ntags\npermit\nforbid\ndelete\n", "user add --pass": "--password-stdin\n", "publish --co": "--count\n"} {
 		os.Args = append(append([]string{"mirrormq"}, strings.Fields(line)...), "--generate-bash-completion")
 		testsupport.ExpectText(t, "completing "+line, clitest.Run(t, "", os.Args[1:]...).Stdout, want)
 	}
@@ -153,7 +153,6 @@ func TestTheUsualWaysToAskForHelpAndVersion(t *testing.T) {
 		{"publish orders --help", "mirrormq publish orders --file", exit.OK},
 		{"publish --hepl", "did you mean --help?", exit.Usage},
 		{"publish -e x --exchange y z", "two names of one flag", exit.Usage},
-		{"declare queue --help", "create a queue", exit.OK}, // An older name of "queue declare".
 	} {
 		var stdout, stderr strings.Builder
 		code := Run(t.Context(), append([]string{"mirrormq"}, strings.Fields(c.args)...), strings.NewReader(""), &stdout, &stderr)

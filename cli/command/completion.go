@@ -12,7 +12,7 @@ import (
 
 // The completion scripts below call the hidden command `completion words`. That command prints the
 // completions of the last word, one per line, or exits with code 1 if the shell should complete file
-// names. The scripts from version 0.1.0 use --generate-bash-completion, which urfave/cli still supports.
+// names.
 const bashCompletion = `# bash completion for mirrormq; load it with: source <(mirrormq completion bash)
 _mirrormq() {
   local program="${COMP_WORDS[0]/#\~/$HOME}" answer line

@@ -28,9 +28,7 @@ var layouts = map[string]help.Layout{
 	},
 	"get":              {First: []string{"count", "requeue", "output"}},
 	"queue declare":    queueDeclareLayout,
-	"declare queue":    queueDeclareLayout,
 	"exchange declare": exchangeDeclareLayout,
-	"declare exchange": exchangeDeclareLayout,
 	"policy set": {Groups: []help.Group{
 		queueLimits, queueRetries, duplicates,
 		{Title: "Other settings", Flags: []string{"alternate", "consumer-timeout", "federation-upstream", "federation-upstream-set", "arg"}},

@@ -35,7 +35,7 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 		"publish --exchange=e":             "--exchange=exchanges",
 		"queue declare ":                   "",
 		"queue purge ":                     "queues",
-		"delete exchange ":                 "exchanges",
+		"exchange delete ":                 "exchanges",
 		"bind x ":                          "queues",
 		"bind x --to-exchange ":            "exchanges",
 		"user permit u --vhost ":           "vhosts",

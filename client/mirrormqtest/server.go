@@ -35,27 +35,30 @@ type TB interface {
 }
 
 // Option changes how a broker runs.
-type Option func(*broker.Config)
+type Option func(*settings)
+
+// settings hides the broker's configuration, which may change in any release.
+type settings struct{ config broker.Config }
 
 // Logger sets the logger for the broker's events. Default: none.
-func Logger(logger *slog.Logger) Option { return func(c *broker.Config) { c.Logger = logger } }
+func Logger(logger *slog.Logger) Option { return func(s *settings) { s.config.Logger = logger } }
 
 // HTTP makes the broker serve its HTTP API. Server.HTTPURL returns the API's URL.
-func HTTP() Option { return func(c *broker.Config) { c.HTTP = "127.0.0.1:0" } }
+func HTTP() Option { return func(s *settings) { s.config.HTTP = "127.0.0.1:0" } }
 
 // Fsync makes the broker sync to disk before it confirms, as in production.
-func Fsync() Option { return func(c *broker.Config) { c.Fsync = "always" } }
+func Fsync() Option { return func(s *settings) { s.config.Fsync = "always" } }
 
 // Full makes the broker treat its disk as full. The broker then blocks publishers
 // (connection.blocked), and everything else still works.
-func Full() Option { return func(c *broker.Config) { c.DiskFreeLimit = math.MaxInt64 } }
+func Full() Option { return func(s *settings) { s.config.DiskFreeLimit = math.MaxInt64 } }
 
 // Dir sets the data directory, so that a test can restart a broker on the same data. Default: a
 // temporary directory that is removed after the test.
-func Dir(path string) Option { return func(c *broker.Config) { c.Data = path } }
+func Dir(path string) Option { return func(s *settings) { s.config.Data = path } }
 
 // Address sets the broker's AMQP address. Default: a free port of 127.0.0.1.
-func Address(address string) Option { return func(c *broker.Config) { c.AMQP = address } }
+func Address(address string) Option { return func(s *settings) { s.config.AMQP = address } }
 
 // Server is a running broker.
 type Server struct {
@@ -81,10 +84,11 @@ func Start(t TB, options ...Option) *Server {
 // New runs a broker until Stop. Use it in examples, in TestMain, or to embed a broker in a program.
 // Without Dir, the data is in a temporary directory that Stop deletes.
 func New(options ...Option) (*Server, error) {
-	config := broker.Config{Name: "test", AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", DiskFreeLimit: 1}
+	chosen := settings{broker.Config{Name: "test", AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", DiskFreeLimit: 1}}
 	for _, option := range options {
-		option(&config)
+		option(&chosen)
 	}
+	config := chosen.config
 	s := &Server{release: func() error { return nil }}
 	if config.Data == "" {
 		dir, err := os.MkdirTemp("", "mirrormqtest-")

@@ -19,7 +19,7 @@ func checkNames(c *cli.Context) error {
 			return exit.Usagef("%.20q… has %d bytes: names and keys have at most %d", name, len(name), argflags.MaxName)
 		}
 	}
-	declares := strings.HasSuffix(c.Command.HelpName, "declare queue") || strings.HasSuffix(c.Command.HelpName, "queue declare")
+	declares := strings.HasSuffix(c.Command.HelpName, "queue declare")
 	if slices.Contains(c.Args().Slice(), "") && !declares {
 		return exit.Usagef("a name is empty")
 	}

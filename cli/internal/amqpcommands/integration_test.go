@@ -158,12 +158,12 @@ func TestTopologyCommands(t *testing.T) {
 	t.Parallel()
 	c := clitest.Shell{URL: amqpBroker(t)}
 	q, e, e2 := c.Queue(t), clitest.UniqueName(t)+"-e", clitest.UniqueName(t)+"-e2"
-	c.Run(t, "", "declare", "exchange", e, "--type", "topic").Want(t, exit.OK)
-	c.Run(t, "", "declare", "exchange", e2, "--type", "headers", "--internal").Want(t, exit.OK)
-	c.Run(t, "", "declare", "exchange", e, "--passive").Want(t, exit.OK)
-	c.Run(t, "", "declare", "exchange", e, "--type", "fanout").Want(t, exit.Refused, "inequivalent arg 'type'", "hint: it exists with other properties")
-	c.Run(t, "", "declare", "queue", q, "--transient").Want(t, exit.Refused, "inequivalent arg 'durable'")
-	c.Run(t, "", "declare", "queue", q+"-missing", "--passive").Want(t, exit.NotFound, "no queue")
+	c.Run(t, "", "exchange", "declare", e, "--type", "topic").Want(t, exit.OK)
+	c.Run(t, "", "exchange", "declare", e2, "--type", "headers", "--internal").Want(t, exit.OK)
+	c.Run(t, "", "exchange", "declare", e, "--passive").Want(t, exit.OK)
+	c.Run(t, "", "exchange", "declare", e, "--type", "fanout").Want(t, exit.Refused, "inequivalent arg 'type'", "hint: it exists with other properties")
+	c.Run(t, "", "queue", "declare", q, "--transient").Want(t, exit.Refused, "inequivalent arg 'durable'")
+	c.Run(t, "", "queue", "declare", q+"-missing", "--passive").Want(t, exit.NotFound, "no queue")
 
 	c.Run(t, "", "bind", e, q, "-k", "a.*").Want(t, exit.OK, "bound to exchange")
 	c.Run(t, "", "publish", "--exchange", e, "-k", "a.b", "by topic").Want(t, exit.OK)
@@ -176,20 +176,20 @@ func TestTopologyCommands(t *testing.T) {
 	c.Run(t, "", "publish", "--exchange", e, "--header", "n:=6", "x").Want(t, exit.Undelivered)
 	c.Run(t, "", "consume", q, "--requeue").WantMessages(t, "by topic\nby header\n").Want(t, exit.OK)
 
-	c.Run(t, "", "delete", "queue", q, "--if-empty").Want(t, exit.Refused, "not empty")
-	c.Run(t, "", "delete", "exchange", e, "--if-unused").Want(t, exit.Refused, "in use")
+	c.Run(t, "", "queue", "delete", q, "--if-empty").Want(t, exit.Refused, "not empty")
+	c.Run(t, "", "exchange", "delete", e, "--if-unused").Want(t, exit.Refused, "in use")
 	c.Run(t, "", "purge", q).Want(t, exit.OK, "2 messages dropped")
 	c.Run(t, "", "purge", q+"-missing").Want(t, exit.NotFound)
-	c.Run(t, "", "delete", "queue", q, "--if-empty", "--if-unused").Want(t, exit.OK, "deleted, with 0 messages")
-	c.Run(t, "", "delete", "queue", q).Want(t, exit.NotFound)
-	c.Run(t, "", "delete", "queue", q, "--if-exists").Want(t, exit.OK, "nothing to delete")
-	c.Run(t, "", "delete", "exchange", e).Want(t, exit.OK)
-	c.Run(t, "", "delete", "exchange", e2).Want(t, exit.OK)
-	c.Run(t, "", "delete", "exchange", e2).Want(t, exit.NotFound, "no exchange")
-	if r := c.Run(t, "", "declare", "queue", "").Want(t, exit.OK); !strings.HasPrefix(r.Stdout, "amq.gen-") {
+	c.Run(t, "", "queue", "delete", q, "--if-empty", "--if-unused").Want(t, exit.OK, "deleted, with 0 messages")
+	c.Run(t, "", "queue", "delete", q).Want(t, exit.NotFound)
+	c.Run(t, "", "queue", "delete", q, "--if-exists").Want(t, exit.OK, "nothing to delete")
+	c.Run(t, "", "exchange", "delete", e).Want(t, exit.OK)
+	c.Run(t, "", "exchange", "delete", e2).Want(t, exit.OK)
+	c.Run(t, "", "exchange", "delete", e2).Want(t, exit.NotFound, "no exchange")
+	if r := c.Run(t, "", "queue", "declare", "").Want(t, exit.OK); !strings.HasPrefix(r.Stdout, "amq.gen-") {
 		t.Errorf("the generated name is %q, want the prefix amq.gen-", r.Stdout)
 	} else {
-		c.Run(t, "", "delete", "queue", strings.TrimSpace(r.Stdout)).Want(t, exit.OK)
+		c.Run(t, "", "queue", "delete", strings.TrimSpace(r.Stdout)).Want(t, exit.OK)
 	}
 }
 

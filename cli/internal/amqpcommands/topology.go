@@ -27,14 +27,11 @@ func declareFlags(of argflags.Target, own ...cli.Flag) []cli.Flag {
 	return amqpFlags(slices.Concat(own, of.Flags(), []cli.Flag{jsonFlag()})...)
 }
 
-// DeclareCommand returns the command "declare".
-func DeclareCommand() *cli.Command {
+// DeclareQueueCommand returns the command "queue declare".
+func DeclareQueueCommand() *cli.Command {
 	return &cli.Command{
-		Name:  "declare",
-		Usage: "create a queue or an exchange",
-		Subcommands: []*cli.Command{{
-			Name: "queue", Usage: "create a queue, or check that it has these properties", ArgsUsage: "NAME",
-			Description: `Examples:
+		Name: "declare", Usage: "create a queue, or check that it has these properties", ArgsUsage: "NAME",
+		Description: `Examples:
    mirrormq queue declare orders
    mirrormq queue declare orders --ttl 1m --dead-letter dlx --max-length 10000
    mirrormq queue declare orders --type quorum --ack-quorum all
@@ -42,27 +39,31 @@ func DeclareCommand() *cli.Command {
    mirrormq queue declare payments --deduplicate --cache-ttl 1h
    mirrormq queue declare recent --max-length-bytes 1GiB --expires 7d
    mirrormq queue declare orders --passive        (only check that it exists)`,
-			Flags: declareFlags(argflags.Queue,
-				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
-				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
-				&cli.BoolFlag{Name: "passive", Usage: "don't create the queue; exit with code 4 if it is missing"},
-			),
-			Action: cmdline.WithArgument("a queue's name", declareQueue),
-		}, {
-			Name: "exchange", Usage: "create an exchange, or check that it has these properties", ArgsUsage: "NAME",
-			Description: `Examples:
+		Flags: declareFlags(argflags.Queue,
+			&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
+			&cli.BoolFlag{Name: "auto-delete", Usage: "delete the queue when its last consumer leaves"},
+			&cli.BoolFlag{Name: "passive", Usage: "don't create the queue; exit with code 4 if it is missing"},
+		),
+		Action: cmdline.WithArgument("a queue's name", declareQueue),
+	}
+}
+
+// DeclareExchangeCommand returns the command "exchange declare".
+func DeclareExchangeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "declare", Usage: "create an exchange, or check that it has these properties", ArgsUsage: "NAME",
+		Description: `Examples:
    mirrormq exchange declare logs --type topic
    mirrormq exchange declare shards --type x-consistent-hash --hash-header customer
    mirrormq exchange declare orders --type direct --alternate unrouted`,
-			Flags: declareFlags(argflags.Exchange,
-				&cli.StringFlag{Name: "type", Value: "direct", Usage: "`TYPE`: direct, fanout, topic, headers, x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history, x-delayed-message, x-message-deduplication"},
-				&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
-				&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
-				&cli.BoolFlag{Name: "internal", Usage: "the exchange gets messages only through bindings, not from publishers"},
-				&cli.BoolFlag{Name: "passive", Usage: "don't create the exchange; exit with code 4 if it is missing"},
-			),
-			Action: cmdline.WithArgument("an exchange's name", declareExchange),
-		}},
+		Flags: declareFlags(argflags.Exchange,
+			&cli.StringFlag{Name: "type", Value: "direct", Usage: "`TYPE`: direct, fanout, topic, headers, x-consistent-hash, x-modulus-hash, x-random, x-local-random, x-recent-history, x-delayed-message, x-message-deduplication"},
+			&cli.BoolFlag{Name: "transient", Usage: "not durable: lost when the broker stops"},
+			&cli.BoolFlag{Name: "auto-delete", Usage: "delete the exchange when its last binding is removed"},
+			&cli.BoolFlag{Name: "internal", Usage: "the exchange gets messages only through bindings, not from publishers"},
+			&cli.BoolFlag{Name: "passive", Usage: "don't create the exchange; exit with code 4 if it is missing"},
+		),
+		Action: cmdline.WithArgument("an exchange's name", declareExchange),
 	}
 }
 
@@ -210,25 +211,35 @@ Examples:
 	}
 }
 
-// DeleteCommand returns the command "delete".
-func DeleteCommand() *cli.Command {
-	unused := &cli.BoolFlag{Name: "if-unused", Usage: "only if nothing uses it"}
-	ifExists := &cli.BoolFlag{Name: "if-exists", Usage: "succeed even if it does not exist"}
+// deleteFlags returns the flags of both deletions, with the given ones before --json.
+func deleteFlags(more ...cli.Flag) []cli.Flag {
+	flags := []cli.Flag{
+		&cli.BoolFlag{Name: "if-unused", Usage: "only if nothing uses it"},
+		&cli.BoolFlag{Name: "if-exists", Usage: "succeed even if it does not exist"},
+	}
+	flags = append(flags, more...)
+	return amqpFlags(append(flags, jsonFlag())...)
+}
+
+// DeleteQueueCommand returns the command "queue delete".
+func DeleteQueueCommand() *cli.Command {
 	return &cli.Command{
-		Name: "delete", Usage: "delete a queue or an exchange",
-		Subcommands: []*cli.Command{{
-			Name: "queue", Usage: "delete a queue and its messages", ArgsUsage: "NAME",
-			Description: `Examples:
+		Name: "delete", Usage: "delete a queue and its messages", ArgsUsage: "NAME",
+		Description: `Examples:
    mirrormq queue delete orders --if-empty --if-unused`,
-			Flags:  amqpFlags(unused, ifExists, &cli.BoolFlag{Name: "if-empty", Usage: "only if it has no ready, unacked or delayed message"}, jsonFlag()),
-			Action: cmdline.WithArgument("a queue's name", deleteQueue),
-		}, {
-			Name: "exchange", Usage: "delete an exchange and its bindings", ArgsUsage: "NAME",
-			Description: `Examples:
+		Flags:  deleteFlags(&cli.BoolFlag{Name: "if-empty", Usage: "only if it has no ready, unacked or delayed message"}),
+		Action: cmdline.WithArgument("a queue's name", deleteQueue),
+	}
+}
+
+// DeleteExchangeCommand returns the command "exchange delete".
+func DeleteExchangeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "delete", Usage: "delete an exchange and its bindings", ArgsUsage: "NAME",
+		Description: `Examples:
    mirrormq exchange delete logs`,
-			Flags:  amqpFlags(unused, ifExists, jsonFlag()),
-			Action: cmdline.WithArgument("an exchange's name", deleteExchange),
-		}},
+		Flags:  deleteFlags(),
+		Action: cmdline.WithArgument("an exchange's name", deleteExchange),
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
-const delayedHint = "see mirrormq queue list; the broker must run release 0.4.0 or later"
+const delayedHint = "see mirrormq queue list"
 
 // DelayedCommand returns the command "delayed".
 func DelayedCommand() *cli.Command {

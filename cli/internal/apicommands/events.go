@@ -58,7 +58,7 @@ func showEvents(c *cli.Context) error {
 	}
 	var found apitypes.Events
 	if err := api.Call(c, http.MethodGet, "events?"+query.Encode(), nil, &found); err != nil {
-		return exit.IfNotFound(err, "upgrade it to release 0.5.0 or later", "this broker keeps no history of changes")
+		return exit.IfNotFound(err, "--api must name a MirrorMQ broker", "this broker keeps no history of changes")
 	}
 	if err := printEvents(c, found.Items); err != nil {
 		return err

@@ -103,7 +103,7 @@ func isSameOldBroker(c *cli.Context, m *apitypes.Migration) bool {
 func look(c *cli.Context, source *apitypes.MigrationSource) (*apitypes.MigrationReport, error) {
 	report := &apitypes.MigrationReport{}
 	err := api.Call(c, http.MethodPost, "migration/look", source, report)
-	return report, exit.IfNotFound(err, "--to must name MirrorMQ 0.3.0 or later, and --from the old broker", "the destination can't run a migration")
+	return report, exit.IfNotFound(err, "--to must name MirrorMQ, and --from the old broker", "the destination can't run a migration")
 }
 
 // dryRun prints the report. It fails if the report has a blocker.

@@ -37,7 +37,7 @@ func mqttPath(c *cli.Context, resource string) string {
 }
 
 func explainMQTTNotFound(c *cli.Context, err error) error {
-	return exit.IfNotFound(err, "see mirrormq vhost list", "there is no vhost %q, or the broker is older than release 0.5.0", c.String("vhost"))
+	return exit.IfNotFound(err, "see mirrormq vhost list", "there is no vhost %q", c.String("vhost"))
 }
 
 // selectingQuery turns flags into the parameters that the map names. It refuses an empty value, because a script's

@@ -33,7 +33,7 @@ func warnOfLosses(c *cli.Context, p *policy) (warned bool, _ error) {
 		switch exit.Classify(err).Code {
 		case exit.Connect, exit.Interrupted:
 			return false, err
-		case exit.NotFound, exit.Refused, exit.Usage: // The change itself reports these better. Release 0.3.0 lacks the route.
+		case exit.NotFound, exit.Refused, exit.Usage: // The change itself reports these better. RabbitMQ lacks the route.
 		default:
 			ui.Say(c, "warning: cannot tell whether queues will drop messages: %v", err)
 		}

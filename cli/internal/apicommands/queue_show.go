@@ -56,10 +56,6 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 	out := &ui.Lines{W: c.App.Writer}
 	q.printState(out)
 	q.printCounts(out)
-	// A user who may not read the cluster's state gets no note.
-	if cluster := new(apitypes.Cluster); q.Removed != nil && a.Get(ctx, "cluster", cluster) == nil && cluster.FormatLevel < 4 {
-		out.Line("\nThese counts may be too low until all brokers are upgraded: release 0.3.0 counts only some reasons.")
-	}
 	q.printAttention(out)
 	return out.Err
 }
@@ -67,7 +63,7 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 // shownQueue is a queue from the API. Its fields replace those of apitypes.Queue.
 type shownQueue struct {
 	apitypes.Queue
-	Removed *figures.Removed `json:"messages_removed"` // nil from a broker of release 0.3.0
+	Removed *figures.Removed `json:"messages_removed"` // nil from RabbitMQ
 	// The settings keep their JSON, which shows large numbers exactly.
 	Arguments map[string]json.RawMessage `json:"arguments"`
 	Effective map[string]json.RawMessage `json:"effective_policy_definition"`

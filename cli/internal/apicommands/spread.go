@@ -9,7 +9,6 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
-	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 func spreadQueues(c *cli.Context) error {
@@ -49,7 +48,7 @@ const smallCluster = 3
 
 // capacityAdvice names the command that would put more brokers to work, or returns "".
 func capacityAdvice(v *apitypes.Cluster) string {
-	if v.Spreading || v.FormatLevel < topology.HoldEpochLevel || isChanging(v) {
+	if v.Spreading || isChanging(v) {
 		return ""
 	}
 	groups := queueGroups(v)

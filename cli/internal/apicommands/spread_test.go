@@ -15,12 +15,11 @@ func TestStatusNamesTheCommandThatUsesMoreBrokers(t *testing.T) {
 		brokers int
 		want    string
 	}{
-		{apitypes.Cluster{FormatLevel: 5}, 3, ""},
-		{apitypes.Cluster{FormatLevel: 5}, 5, "only 2 of 5 brokers can lead queues; to use all: mirrormq set groups 5"},
-		{apitypes.Cluster{FormatLevel: 4}, 5, ""},
-		{apitypes.Cluster{FormatLevel: 5, GroupsBy: "cluster"}, 5, ""},
-		{apitypes.Cluster{FormatLevel: 5, QueuesToSpread: 4}, 3, "the groups are uneven; to move 4 queues to emptier ones: mirrormq move queues"},
-		{apitypes.Cluster{FormatLevel: 5, QueuesToSpread: 4, Spreading: true}, 3, ""},
+		{apitypes.Cluster{}, 3, ""},
+		{apitypes.Cluster{}, 5, "only 2 of 5 brokers can lead queues; to use all: mirrormq set groups 5"},
+		{apitypes.Cluster{GroupsBy: "cluster"}, 5, ""},
+		{apitypes.Cluster{QueuesToSpread: 4}, 3, "the groups are uneven; to move 4 queues to emptier ones: mirrormq move queues"},
+		{apitypes.Cluster{QueuesToSpread: 4, Spreading: true}, 3, ""},
 	} {
 		c.v.Brokers = slices.Repeat([]apitypes.Broker{{State: "active", Running: true}}, c.brokers)
 		c.v.Groups = []apitypes.ClusterGroup{{Group: apitypes.Group{ID: 2}}}

@@ -57,7 +57,7 @@ Examples:
 
 // callStream makes a request below the stream that the first argument names.
 func callStream(c *cli.Context, method, path string, body, answer any) error {
-	const hint = "see mirrormq queue list; the broker must run release 0.5.0 or later"
+	const hint = "see mirrormq queue list"
 	stream, vhost := c.Args().First(), c.String("vhost")
 	err := api.Call(c, method, api.QueuePath(vhost, stream)+path, body, answer)
 	return exit.IfNotFound(err, hint, "there is no stream %q in vhost %q", stream, vhost)

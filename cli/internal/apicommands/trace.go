@@ -87,12 +87,11 @@ func tracePath(c *cli.Context, name string) string {
 
 // callTrace sends a request about one trace.
 func callTrace(c *cli.Context, name, method, suffix string, body, answer any) error {
-	const release = "; the broker must run release 0.5.0 or later"
 	err := api.CallPatiently(c, time.Now(), method, tracePath(c, name)+suffix, body, answer)
 	if method == http.MethodPut {
-		return exit.IfNotFound(err, "see mirrormq vhost list"+release, "can't trace in vhost %q", c.String("vhost"))
+		return exit.IfNotFound(err, "see mirrormq vhost list", "can't trace in vhost %q", c.String("vhost"))
 	}
-	return exit.IfNotFound(err, "see mirrormq trace list"+release, "there is no trace %q in vhost %q", name, c.String("vhost"))
+	return exit.IfNotFound(err, "see mirrormq trace list", "there is no trace %q in vhost %q", name, c.String("vhost"))
 }
 
 func wholeSeconds(c *cli.Context, flag string) (int64, error) {
@@ -128,9 +127,6 @@ func changeTrace(c *cli.Context, name, method, suffix string, body any) error {
 	var t apitypes.Trace
 	if err := callTrace(c, name, http.MethodGet, "", nil, &t); err != nil {
 		return err
-	}
-	if method == http.MethodPut && ((t.MessageID != "" && !t.AnyID) || t.Spans != c.Bool("spans")) {
-		ui.Say(c, "warning: until all brokers run release 0.6.0, --id takes only a message id, and no spans are sent")
 	}
 	return ui.Report(c, t, "trace %q %s, and keeps each step for %s", name, traceState(t), keepTime(t))
 }

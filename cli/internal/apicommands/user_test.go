@@ -42,7 +42,7 @@ func TestUsersAndVhosts(t *testing.T) {
 		t.Helper()
 		return clitest.Run(t, "", "publish", "q", "x", "--url", as(who))
 	}
-	clitest.Run(t, "", "declare", "queue", "q", "--url", amqpURL).Want(t, exit.OK)
+	clitest.Run(t, "", "queue", "declare", "q", "--url", amqpURL).Want(t, exit.OK)
 
 	run("secret\n", "user add shop --password-stdin").Want(t, exit.OK, `user "shop" was created`, "mirrormq user permit shop")
 	run("secret\n", "user add shop --password-stdin").Want(t, exit.Refused, `there is a user "shop" already`, "hint: ")

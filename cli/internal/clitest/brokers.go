@@ -92,8 +92,8 @@ func (c Shell) Run(t *testing.T, stdin string, args ...string) Result {
 func (c Shell) Queue(t *testing.T) string {
 	t.Helper()
 	name := UniqueName(t)
-	c.Run(t, "", "declare", "queue", name).Want(t, exit.OK, `queue "`+name+`": 0 messages, 0 consumers`)
-	t.Cleanup(func() { c.Run(t, "", "delete", "queue", name, "--if-exists").Want(t, exit.OK) })
+	c.Run(t, "", "queue", "declare", name).Want(t, exit.OK, `queue "`+name+`": 0 messages, 0 consumers`)
+	t.Cleanup(func() { c.Run(t, "", "queue", "delete", name, "--if-exists").Want(t, exit.OK) })
 	return name
 }
 

@@ -123,7 +123,7 @@ func (p *pluginSet) apply(ctx context.Context, x *ctl) (warnings []string, _ err
 	var change apitypes.PluginChange
 	err := x.api.Do(ctx, http.MethodPost, "broker/plugins", nil, &change)
 	switch {
-	case exit.IsNotFound(err), apitypes.KindOf(err) == apitypes.KindStarting: // Release 0.6.0 lacks the route.
+	case apitypes.KindOf(err) == apitypes.KindStarting:
 		p.online = false
 		return nil, nil
 	case exit.HasCode(err, exit.Refused), exit.HasCode(err, exit.Timeout) && ctx.Err() == nil:

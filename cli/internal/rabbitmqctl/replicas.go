@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -62,7 +61,7 @@ func streamStatus(ctx context.Context, x *ctl, args []string) error {
 		return fail(exitUnavailable, "Cannot get stream status of a %s queue", q.Type)
 	}
 	replicas, err := x.fetchOfAllBrokers(ctx, x.pathOf("stream-copies", args[0]))
-	if err != nil && !exit.IsNotFound(err) { // Release 0.4.0 lacks the route.
+	if err != nil {
 		return err
 	}
 	var items []gjson.Result

@@ -16,7 +16,7 @@ import (
 func TestPublishAndConsumeOutliveTheirBroker(t *testing.T) {
 	t.Parallel()
 	l := clusterAt(t)
-	clitest.Run(t, "", "declare", "queue", "q", "--url", l.urls()).Want(t, exit.OK)
+	clitest.Run(t, "", "queue", "declare", "q", "--url", l.urls()).Want(t, exit.OK)
 	leader := l.leaderOf(t, "q")
 	urls := l.urls(leader)
 	consumer := clitest.Start(t, "consume", "q", "--url", urls, "--follow")

@@ -129,7 +129,7 @@ func (s *queueHandlers) addHeadTimestamps(w http.ResponseWriter, r *http.Request
 		}
 		for _, a := range s.peers.ask(w, r, inquiry{method: http.MethodPost, path: headsPath, to: []string{leader}, body: marshal(names)}) {
 			var timestamps []*uint64
-			if !a.decode(&timestamps) || len(timestamps) != len(led) { // Release 0.6.0 lacks the path.
+			if !a.decode(&timestamps) || len(timestamps) != len(led) {
 				continue
 			}
 			for i, q := range led {

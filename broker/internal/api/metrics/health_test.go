@@ -57,3 +57,21 @@ func TestTheAlertsAndTheDashboardNameOnlyOurMetrics(t *testing.T) {
 		}
 	}
 }
+
+// documented returns each metric's type and labels by its name. TestTheReferenceIsCurrent keeps the page true.
+func documented(t *testing.T) map[string][]string {
+	page, err := os.ReadFile("../../../../docs/reference/metrics.md")
+	testsupport.Must(t, err)
+	plain := strings.NewReplacer("`", "", ",", "")
+	metrics := map[string][]string{}
+	for row := range strings.Lines(string(page)) {
+		if !strings.HasPrefix(row, "| `") {
+			continue
+		}
+		cells := strings.Split(plain.Replace(row), "|")
+		for name := range strings.FieldsSeq(cells[1]) {
+			metrics[name] = strings.Fields(cells[2] + cells[3])
+		}
+	}
+	return metrics
+}

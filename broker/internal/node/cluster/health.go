@@ -28,7 +28,7 @@ func (c *Cluster) helloPayload() []byte {
 
 // report returns this broker's report on its health, or nil if it sends none.
 func (c *Cluster) report() []byte {
-	if c.Broker.FormatLevel() < health.ReportLevel || c.Layout.StandsBy() {
+	if c.Layout.StandsBy() {
 		return nil
 	}
 	const usualSize = 128

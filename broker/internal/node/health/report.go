@@ -16,9 +16,6 @@ import (
 //
 //	1 | 'h' | sent | network | disk | lag | write | state | cause | own | others | flags | n | n × { name | sent | held }
 
-// ReportLevel is the format level from which brokers send reports.
-const ReportLevel = 7
-
 // ErrReport is returned for a report that can't be decoded.
 var ErrReport = errors.New("health: malformed report")
 

@@ -6,7 +6,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/mirrormq/mirrormq/broker/internal/node/health"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/snapshot"
@@ -72,14 +71,9 @@ func (e *election) newElector(now time.Time) (err error) {
 	e.told = membershipVersion{} // The next tick tells the elector which brokers are up.
 	e.elector, err = elect.New(elect.Config{
 		Group: e.group, Self: e.Layout.Self(), Voters: e.voters, Jitter: e.Jitter, BalanceLimiter: e.balanceLimiter,
-		IsSick: e.isSick, IsDraining: e.Layout.IsDraining,
+		IsSick: e.Health.IsSick, IsDraining: e.Layout.IsDraining,
 	}, now)
 	return err
-}
-
-// isSick is false while the cluster may have brokers that can't read the reason elect.Sick.
-func (e *election) isSick(name string) bool {
-	return e.Health.IsSick(name) && e.Broker.FormatLevel() >= health.ReportLevel
 }
 
 func (e *election) setVoters(names []string) {

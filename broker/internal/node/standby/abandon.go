@@ -51,14 +51,11 @@ func (s *Site) checkAbandonment(witness string, isAsked bool) error {
 // stay on that site's disks, so only the end of ctx is an error.
 func (s *Site) fetchRest(ctx context.Context) error {
 	for began := time.Now(); time.Since(began) < restTime; {
-		ends, refusers := s.haltSite(ctx, haltTime)
+		ends := s.haltSite(ctx, haltTime)
 		before := s.Log.Stats().WrittenBytes
 		brief, cancel := context.WithTimeout(ctx, restSilence)
 		err := base.Await(brief, s.cluster.NextProgress, func() bool { return s.storesAll(brief, ends) })
 		cancel()
-		if err == nil && len(refusers) > 0 {
-			s.Logger.Warn("brokers of an earlier release go on confirming until they meet the promoted site: run mirrormq salvage after the promotion", "brokers", refusers)
-		}
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -79,19 +76,14 @@ func (s *Site) storesAll(ctx context.Context, ends map[entry.GroupID]entry.Posit
 	return true
 }
 
-// haltSite halts the reachable active brokers, or ends their halt if d is 0. It returns the ends that they name, and
-// the brokers that refuse, as those of release 0.6.0 do.
-func (s *Site) haltSite(ctx context.Context, d time.Duration) (ends map[entry.GroupID]entry.Position, refusers []string) {
-	ends = make(map[entry.GroupID]entry.Position)
-	names := s.Layout.Names()
-	for i, a := range s.askAll(ctx, names, question{Halt: &d}) {
-		if a.Refusal != "" {
-			refusers = append(refusers, names[i])
-		}
+// haltSite halts the reachable active brokers, or ends their halt if d is 0. It returns the ends that they name.
+func (s *Site) haltSite(ctx context.Context, d time.Duration) map[entry.GroupID]entry.Position {
+	ends := make(map[entry.GroupID]entry.Position)
+	for _, a := range s.askAll(ctx, s.Layout.Names(), question{Halt: &d}) {
 		maps.DeleteFunc(a.Ends, func(g entry.GroupID, end entry.Position) bool { return end.Compare(ends[g]) < 0 }) // Two brokers may claim a group.
 		maps.Copy(ends, a.Ends)
 	}
-	return ends, refusers
+	return ends
 }
 
 // dismissSite tells the reachable active brokers of this standby's promotion. The others learn of it when they ask.

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"math"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -14,7 +13,7 @@ import (
 // to 1 for a message that is removed.
 
 // retentionFlag is the position of a bit in Message.n. The call is a MsgStream with that bit set, and its answer has
-// the bit set too. Release 0.4.0 ignores the flag, and answers with NewStreamReply.
+// the bit set too.
 const retentionFlag = 6
 
 // RetentionQuestion reads a MsgStream. It returns false if the message asks something else.
@@ -33,14 +32,14 @@ func NewRetentionReply(used []float64) *Message {
 
 // RetentionUsed asks the leader for the fraction of each offset: see queue.Streams.RetentionUsed.
 //
-// Errors: queue.ErrNoQueue; errors.ErrUnsupported, if the leader's release is too old; ctx.Err().
+// Errors: queue.ErrNoQueue; ctx.Err().
 func (r Requests) RetentionUsed(ctx context.Context, q entry.QueueID, offsets []uint64) (used []float64, _ error) {
 	m, err := r.leader.callAndWait(ctx, &Message{Kind: MsgStream, Queue: q, n: 1 << retentionFlag, numbers: offsets})
 	if err != nil {
 		return nil, err
 	}
 	if !m.flag(retentionFlag) || len(m.numbers) != len(offsets) {
-		return nil, errors.ErrUnsupported
+		return nil, ErrMalformed
 	}
 	for _, bits := range m.numbers {
 		used = append(used, math.Float64frombits(bits))
