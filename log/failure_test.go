@@ -360,9 +360,6 @@ func TestAClosedLogReturnsErrClosed(t *testing.T) {
 func TestPolicies(t *testing.T) {
 	for _, policy := range []Policy{Always, Interval, Never} {
 		t.Run(fmt.Sprint(policy), func(t *testing.T) {
-			if again, err := ParsePolicy(policy.String()); err != nil || again != policy {
-				t.Fatalf("ParsePolicy = %v, %v, want the same policy back", again, err)
-			}
 			dir := t.TempDir()
 			l, f := openFaulty(t, dir, Options{Fsync: policy, FsyncInterval: time.Millisecond})
 			synced := make(chan struct{}, 100)
@@ -397,9 +394,6 @@ func TestPolicies(t *testing.T) {
 			l = mustOpen(t, dir, Options{})
 			wantLast(t, l, 1, 1, 1)
 		})
-	}
-	if _, err := ParsePolicy("sometimes"); err == nil {
-		t.Fatal("ParsePolicy accepted an unknown policy")
 	}
 }
 

@@ -39,16 +39,6 @@ func (p Policy) String() string {
 	return fmt.Sprintf("Policy(%d)", uint8(p))
 }
 
-// ParsePolicy reads a policy's name: always, interval or never.
-func ParsePolicy(name string) (Policy, error) {
-	for _, p := range []Policy{Always, Interval, Never} {
-		if p.String() == name {
-			return p, nil
-		}
-	}
-	return 0, fmt.Errorf("log: no fsync policy %q: want always, interval or never", name)
-}
-
 const (
 	defaultSegmentBytes  = 8 << 20
 	defaultFsyncInterval = 100 * time.Millisecond

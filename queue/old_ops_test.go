@@ -10,7 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file writes the ops of moves as release 0.6.0 did, for the tests that apply them.
+// This file writes the ops that only earlier releases wrote, for the tests that apply them.
 
 // AppendSeal appends the op Seal, which does nothing unless the epoch is higher than the queue's.
 //
@@ -159,4 +159,20 @@ func (m *Machine) AppendWindows(dst []byte, id entry.QueueID, number uint64, now
 		}
 	}
 	return dst
+}
+
+// AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
+// queue until a Settle op removes them. Ids that are no longer in the queue are ignored.
+//
+// The op is used for messages that DropHead removes and that will be dead-lettered. Without the op,
+// only the current leader would know that the messages were removed. Under a later leader the queue
+// might have room for them. That leader would then deliver them, although they had already been
+// dead-lettered.
+func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
+	return appendRanges(appendOp(dst, Drop, q), ranges)
+}
+
+// AppendRecreate is AppendRecreateIn with the time in seconds as its epoch.
+func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
+	return AppendRecreateIn(dst, id, s, uint64(now.Unix()))
 }

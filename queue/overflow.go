@@ -142,17 +142,6 @@ func (q *queueState) requeue(r entry.Range) {
 	})
 }
 
-// AppendDrop appends an op that stops every leader from delivering the messages. They stay in the
-// queue until a Settle op removes them. Ids that are no longer in the queue are ignored.
-//
-// The op is used for messages that DropHead removes and that will be dead-lettered. Without the op,
-// only the current leader would know that the messages were removed. Under a later leader the queue
-// might have room for them. That leader would then deliver them, although they had already been
-// dead-lettered.
-func AppendDrop(dst []byte, q entry.QueueID, ranges []entry.Range) []byte {
-	return appendRanges(appendOp(dst, Drop, q), ranges)
-}
-
 // drop applies a Drop to the messages of a range.
 func (q *queueState) drop(r entry.Range) {
 	q.dropped = true

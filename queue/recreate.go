@@ -2,7 +2,6 @@ package queue
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -20,12 +19,6 @@ const (
 	generationShift = 43
 	generations     = 1<<(rankShift-1-generationShift) - 1
 )
-
-// AppendRecreate is AppendRecreateIn with the time in seconds as the argument "epoch". Two different times may select
-// the same generation, and the queue then repeats its ids. So prefer AppendRecreateIn with a counter.
-func AppendRecreate(dst []byte, id entry.QueueID, s Settings, now time.Time) []byte {
-	return AppendRecreateIn(dst, id, s, uint64(now.Unix()))
-}
 
 // AppendRecreateIn appends an op that creates an empty queue under the id of a deleted queue. The op
 // does nothing if the queue exists. The new queue must not repeat the old queue's message ids, because

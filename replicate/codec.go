@@ -33,20 +33,10 @@ const (
 // maxRecipients is the most recipients that one encoded message can have.
 const maxRecipients = 255
 
-// AppendMessage appends the encoding of m for the given recipients; m.To is ignored. It
-// does not allocate if dst has enough capacity.
+// AppendMessageHead appends the encoding of m for the given recipients; m.To is ignored. The caller completes it by
+// adding the payloads of m's entries, in order. It does not allocate if dst has enough capacity.
 //
 // REQUIRES: m is a message that a Node gave to its Transport; at most 255 recipients.
-func AppendMessage(dst []byte, to []uint64, m *raftpb.Message) []byte {
-	dst = AppendMessageHead(dst, to, m)
-	for _, e := range m.GetEntries() {
-		dst = append(dst, e.GetData()...)
-	}
-	return dst
-}
-
-// AppendMessageHead is AppendMessage without the payloads. The caller completes the encoding by
-// adding the payloads of m's entries, in order.
 func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 	if err := sendable(m); err != nil || len(to) > maxRecipients {
 		panic(fmt.Sprintf("replicate: can't encode a message to the members %x: %v", to, err))

@@ -227,3 +227,12 @@ func BenchmarkCodec(b *testing.B) {
 		})
 	}
 }
+
+// AppendMessage appends the whole encoding of m.
+func AppendMessage(dst []byte, to []uint64, m *raftpb.Message) []byte {
+	dst = AppendMessageHead(dst, to, m)
+	for _, e := range m.GetEntries() {
+		dst = append(dst, e.GetData()...)
+	}
+	return dst
+}

@@ -2,10 +2,13 @@ package upgrade
 
 import (
 	"bytes"
+	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/fstest"
 
 	"github.com/mirrormq/mirrormq/broker"
 )
@@ -20,12 +23,30 @@ type copier struct {
 func (c *copier) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("a step of a queue's move")) {
 		to := c.t.TempDir()
-		if err := os.CopyFS(filepath.Join(to, filepath.Base(c.from)), os.DirFS(c.from)); err != nil {
+		if err := os.CopyFS(filepath.Join(to, filepath.Base(c.from)), stillImage(os.DirFS(c.from))); err != nil {
 			c.t.Error(err)
 		}
 		c.copies = append(c.copies, to)
 	}
 	return len(line), nil
+}
+
+// stillImage reads a directory's files until two readings agree, because the broker's other jobs may be writing.
+func stillImage(dir fs.FS) fstest.MapFS {
+	for last := (fstest.MapFS{}); ; {
+		image := fstest.MapFS{}
+		err := fs.WalkDir(dir, ".", func(name string, d fs.DirEntry, err error) error {
+			if err == nil && d.Type().IsRegular() {
+				image[name] = new(fstest.MapFile)
+				image[name].Data, err = fs.ReadFile(dir, name)
+			}
+			return err
+		})
+		if err == nil && maps.EqualFunc(image, last, func(a, b *fstest.MapFile) bool { return bytes.Equal(a.Data, b.Data) }) {
+			return image
+		}
+		last = image
+	}
 }
 
 func TestAMoveOf060EndsWholeAfterAKillAtEachStep(t *testing.T) {
