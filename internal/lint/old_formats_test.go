@@ -17,7 +17,7 @@ var oldFormats = []struct {
 }{
 	{
 		room:   "queue",
-		names:  []string{"Seal", "TakeOver", "Depart", "Relocated", "Carried", "DelayedArrived", "Abandon", "SettleRelocated"},
+		names:  []string{"Drop", "Seal", "TakeOver", "Depart", "Relocated", "Carried", "DelayedArrived", "Abandon", "SettleRelocated"},
 		tables: []string{"codec.go", "decode.go", "apply.go", "repeat.go", "retry.go", "tail.go"},
 	},
 	{room: "queue", names: []string{"AppendDepart", "AppendRelocated", "AppendDelayedArrived"}},
