@@ -15,7 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
-// BacklogReport holds the results of Backlog.
+// BacklogReport holds the results of backlog.
 type BacklogReport struct {
 	Broker         string
 	Messages, Size int
@@ -68,8 +68,8 @@ func (r BacklogReport) verdict() string {
 	return "all there, once each, in order, intact"
 }
 
-// BacklogOptions configures Backlog.
-type BacklogOptions struct {
+// backlogOptions configures backlog.
+type backlogOptions struct {
 	Messages, Size int
 	QueueType      string
 	// Kill ends the broker with SIGKILL before the restart, instead of stopping it cleanly.
@@ -78,13 +78,13 @@ type BacklogOptions struct {
 	Driver driver.Driver
 }
 
-// Backlog starts the broker that peer describes, fills a queue, restarts the broker, and drains the
+// backlog starts the broker that peer describes, fills a queue, restarts the broker, and drains the
 // queue with one consumer, checking that all messages arrive in order.
-func Backlog(ctx context.Context, peer Peer, config launch.Config, o BacklogOptions) (BacklogReport, error) {
+func backlog(ctx context.Context, peer Peer, config launch.Config, o backlogOptions) (BacklogReport, error) {
 	report := BacklogReport{Broker: peer.Program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
-	scenario := Throughput()
+	scenario := throughput()
 	scenario.Name, scenario.Publishers, scenario.Consumers, scenario.Window = "backlog", 2, 0, 1000
-	scenario.Sizes, scenario.QueueType, scenario.Driver = Fixed(o.Size), o.QueueType, o.Driver
+	scenario.Sizes, scenario.QueueType, scenario.Driver = fixed(o.Size), o.QueueType, o.Driver
 	scenario.WarmUp, scenario.Duration, scenario.Count = 0, 0, o.Messages
 	if peer.driver != nil {
 		scenario.Driver = peer.driver(1)

@@ -23,7 +23,7 @@ func checkName(name string, others []Peer) error {
 	if !peerName.MatchString(name) {
 		return errors.New("a name must have 1 to 32 letters, digits, dots, dashes, plus signs and underscores")
 	}
-	if slices.Contains(PeerNames, name) || slices.ContainsFunc(others, func(p Peer) bool { return p.Name() == name }) {
+	if slices.Contains(peerNames, name) || slices.ContainsFunc(others, func(p Peer) bool { return p.Name() == name }) {
 		return fmt.Errorf("the name %s is taken", name)
 	}
 	return nil

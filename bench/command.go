@@ -29,7 +29,7 @@ func Command(binary string) *cli.Command {
 			"   mirrormq bench backlog --messages 1000000\n" +
 			"   mirrormq bench compare --against rabbitmq,jetstream",
 		Subcommands: []*cli.Command{
-			runCommand(binary, "run", "measure throughput: publish and consume at full speed", Throughput()),
+			runCommand(binary, "run", "measure throughput: publish and consume at full speed", throughput()),
 			runCommand(binary, "latency", "measure latency: wait for each confirm", Latency()),
 			idleCommand(binary), backlogCommand(binary), longStreamCommand(binary), pinnedCommand(binary),
 			compareCommand(binary), peerCommand(),
@@ -40,7 +40,7 @@ func Command(binary string) *cli.Command {
 // brokerFlags returns the flags that select the broker to start.
 func brokerFlags(binary string) []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "broker", Value: "mirrormq", Usage: "`KIND` of broker to start: " + strings.Join(PeerNames, ", ")},
+		&cli.StringFlag{Name: "broker", Value: "mirrormq", Usage: "`KIND` of broker to start: " + strings.Join(peerNames, ", ")},
 		&cli.StringFlag{Name: "binary", Value: binary, DefaultText: "this program", Usage: "`PATH` of the mirrormq program to start"},
 		&cli.StringFlag{Name: "dir", Usage: "a started broker keeps its data below `DIR`", DefaultText: "the system's temporary directory"},
 		&cli.BoolFlag{Name: "json", Usage: "print the report as JSON (durations in nanoseconds, sizes in bytes)"},
@@ -69,11 +69,11 @@ func withTarget(c *cli.Context, do func(target Target, dataDir string) error) er
 		}
 		return showDataSize(c)
 	}
-	peer, err := PeerOf(c.String("broker"), c.String("binary"))
+	peer, err := peerOf(c.String("broker"), c.String("binary"))
 	if err != nil {
 		return err
 	}
-	return WithCluster(c.Context, peer.Program, launch.Config{Dir: c.String("dir")}, max(c.Int("brokers"), 1), func(cluster *launch.Cluster) error {
+	return withCluster(c.Context, peer.Program, launch.Config{Dir: c.String("dir")}, max(c.Int("brokers"), 1), func(cluster *launch.Cluster) error {
 		return do(peer.target(cluster), cluster.Brokers[0].Config.DataDir())
 	})
 }
@@ -93,7 +93,7 @@ type reporter interface{ Write(io.Writer) error }
 
 // show prints the report, even if the run failed verification.
 func show(c *cli.Context, report reporter, err error) error {
-	if err != nil && !errors.Is(err, ErrVerification) {
+	if err != nil && !errors.Is(err, errVerification) {
 		return err
 	}
 	if c.Bool("json") {
@@ -136,11 +136,11 @@ func idleCommand(binary string) *cli.Command {
 			if c.String("url") != "" && !c.IsSet("pid") {
 				return errors.New("bench: idle measures the broker's memory: give --pid with --url")
 			}
-			if err := FilesFor(c.Int("connections")); err != nil {
+			if err := filesFor(c.Int("connections")); err != nil {
 				return err
 			}
 			return withTarget(c, func(target Target, _ string) error {
-				report, err := Idle(c.Context, target, c.Int("connections"), c.Int("channels"), c.Duration("settle"))
+				report, err := idle(c.Context, target, c.Int("connections"), c.Int("channels"), c.Duration("settle"))
 				return show(c, report, err)
 			})
 		},
@@ -158,7 +158,7 @@ func backlogCommand(binary string) *cli.Command {
 			&cli.BoolFlag{Name: "kill", Usage: "kill the broker (SIGKILL) instead of stopping it"},
 		),
 		Action: func(c *cli.Context) error {
-			peer, err := PeerOf(c.String("broker"), c.String("binary"))
+			peer, err := peerOf(c.String("broker"), c.String("binary"))
 			if err != nil {
 				return err
 			}
@@ -167,7 +167,7 @@ func backlogCommand(binary string) *cli.Command {
 				return err
 			}
 			return inDirectory(c.String("dir"), func(own string) error {
-				report, err := Backlog(c.Context, peer, launch.Config{Dir: own}, BacklogOptions{
+				report, err := backlog(c.Context, peer, launch.Config{Dir: own}, backlogOptions{
 					Messages: c.Int("messages"), Size: size, QueueType: c.String("queue-type"), Kill: c.Bool("kill"),
 					Driver: drivers[c.String("driver")],
 				})
@@ -178,7 +178,7 @@ func backlogCommand(binary string) *cli.Command {
 }
 
 func pinnedCommand(binary string) *cli.Command {
-	s := Throughput()
+	s := throughput()
 	return &cli.Command{
 		Name: "pinned", Usage: "measure disk use while one old message is held",
 		Flags: append(append(brokerFlags(binary), runningFlags()...),
@@ -196,9 +196,9 @@ func pinnedCommand(binary string) *cli.Command {
 			if err != nil {
 				return err
 			}
-			s.Sizes, s.QueueType, s.Driver = Fixed(size), c.String("queue-type"), drivers[c.String("driver")]
+			s.Sizes, s.QueueType, s.Driver = fixed(size), c.String("queue-type"), drivers[c.String("driver")]
 			return withTarget(c, func(target Target, dataDir string) error {
-				report, err := Pinned(c.Context, target, dataDir, c.Int64("bytes"), s, c.Duration("settle"))
+				report, err := pinned(c.Context, target, dataDir, c.Int64("bytes"), s, c.Duration("settle"))
 				return show(c, report, err)
 			})
 		},

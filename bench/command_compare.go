@@ -49,7 +49,7 @@ func compareCommand(binary string) *cli.Command {
 		Name: "compare", Usage: "compare MirrorMQ with other brokers",
 		Description: strings.TrimRight(text, "\n"),
 		Flags: append([]cli.Flag{
-			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma-separated `LIST`: " + strings.Join(PeerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
+			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma-separated `LIST`: " + strings.Join(peerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
 			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma-separated `LIST` of the scenarios that the help lists"},
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster, such as 1 or 3"},
 			connectionsFlag(),

@@ -27,9 +27,9 @@ func inDirectory(dir string, do func(own string) error) error {
 // before a broker binds it.
 const startTries = 3
 
-// WithCluster starts the given number of brokers in a new directory below c.Dir and runs the
+// withCluster starts the given number of brokers in a new directory below c.Dir and runs the
 // callback. It then stops the brokers and removes the directory, even after an error.
-func WithCluster(ctx context.Context, program launch.Program, c launch.Config, brokers int, do func(*launch.Cluster) error) error {
+func withCluster(ctx context.Context, program launch.Program, c launch.Config, brokers int, do func(*launch.Cluster) error) error {
 	for try := 1; ; try++ {
 		started := false
 		err := inDirectory(c.Dir, func(own string) error {
@@ -56,7 +56,7 @@ func useAndEnd(ctx context.Context, cluster *launch.Cluster, do func(*launch.Clu
 	if err := do(cluster); err != nil {
 		tail := cluster.Tail(2048)
 		cluster.Kill()
-		if errors.Is(err, ErrVerification) || ctx.Err() != nil {
+		if errors.Is(err, errVerification) || ctx.Err() != nil {
 			return err
 		}
 		return fmt.Errorf("%w\nthe end of the output of %s:\n%s", err, cluster.Brokers[0].Program.Name(), tail)
@@ -80,7 +80,7 @@ type needsRound func(c report.Comparison, done int) bool
 
 // compareWhile is like Compare, but asks before each round whether it is needed.
 func compareWhile(ctx context.Context, peers []Peer, dir string, scenario Named, needs needsRound, w io.Writer) (report.Comparison, error) {
-	if err := FilesFor(scenario.Publishers + scenario.Consumers + scenario.Connections); err != nil {
+	if err := filesFor(scenario.Publishers + scenario.Consumers + scenario.Connections); err != nil {
 		return report.Comparison{}, err
 	}
 	comparison := report.Comparison{Scenario: scenario.Name, What: scenario.What, Reports: make([][]report.Report, len(peers))}
@@ -100,7 +100,7 @@ func compareWhile(ctx context.Context, peers []Peer, dir string, scenario Named,
 			}
 			err := peer.use(ctx, dir, scenario, func(target Target) error {
 				result, err := Run(ctx, target, scenario.Scenario)
-				if errors.Is(err, ErrVerification) {
+				if errors.Is(err, errVerification) {
 					if i == 0 && scenario.KillAfter == 0 {
 						broken = errors.Join(broken, fmt.Errorf("%s, %s: %w", peer.Name(), scenario.Name, err))
 					}

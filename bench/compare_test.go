@@ -59,7 +59,7 @@ func compare(t *testing.T, arguments ...string) report.Document {
 
 // marked adds a prominent prefix to an error that reports lost, duplicated or reordered messages.
 func marked(err error) error {
-	if errors.Is(err, ErrVerification) {
+	if errors.Is(err, errVerification) {
 		return fmt.Errorf("BROKEN PROMISE: %w", err)
 	}
 	return err
@@ -150,7 +150,7 @@ func TestWithClusterAlwaysStopsItsBrokers(t *testing.T) {
 			defer cancel()
 			dir := t.TempDir()
 			var pids []int
-			err := WithCluster(ctx, launch.MirrorMQ{Binary: program(t)}, launch.Config{Dir: dir}, 3, func(c *launch.Cluster) error {
+			err := withCluster(ctx, launch.MirrorMQ{Binary: program(t)}, launch.Config{Dir: dir}, 3, func(c *launch.Cluster) error {
 				pids = c.PIDs()
 				return end(cancel)
 			})
@@ -174,7 +174,7 @@ func TestBrokersThatDontStartAreTriedAgain(t *testing.T) {
 		text := fmt.Sprintf("#!/bin/sh\necho >> %s\n[ $(wc -l < %[1]s) -ge %d ] || exit 1\nexec %s \"$@\"\n", count, starts, program(t))
 		testsupport.Must(t, os.WriteFile(script, []byte(text), 0o700))
 		dir, used := t.TempDir(), false
-		err := WithCluster(t.Context(), launch.MirrorMQ{Binary: script}, launch.Config{Dir: dir}, 1, func(*launch.Cluster) error {
+		err := withCluster(t.Context(), launch.MirrorMQ{Binary: script}, launch.Config{Dir: dir}, 1, func(*launch.Cluster) error {
 			used = true
 			return nil
 		})

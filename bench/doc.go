@@ -10,7 +10,7 @@
 //
 // The scenario "everyday" measures the patterns of ordinary programs instead (patterns.go).
 // Three scenarios use MQTT, and compare with mosquitto too (mqtt.go).
-// The scenario "streams" fills and replays a stream (streams.go). LongStream measures a very long one.
+// The scenario "streams" fills and replays a stream (streams.go). longStream measures a very long one.
 // The scenario "round-trips" times single steps on a slow network (trips.go).
 // The flag --no-worse adds rounds until package report can judge two builds (noworse.go).
 // `make measure NAME=scale-out` needs control groups, so it is a test (scale_out_test.go).

@@ -33,9 +33,9 @@ func startNull(t *testing.T) (target Target, stop func()) {
 
 func TestBothDriversCompleteARun(t *testing.T) {
 	cases := map[string]func(*Scenario){
-		"smallest bodies":       func(s *Scenario) { s.Sizes = Fixed(MinimumSize) },
+		"smallest bodies":       func(s *Scenario) { s.Sizes = fixed(MinimumSize) },
 		"defaults":              func(*Scenario) {},
-		"multi-frame bodies":    func(s *Scenario) { s.Sizes, s.Count = Fixed(300_000), 100 },
+		"multi-frame bodies":    func(s *Scenario) { s.Sizes, s.Count = fixed(300_000), 100 },
 		"mixed sizes":           func(s *Scenario) { s.Sizes = Sizes{{MinimumSize, 2000, 1}, {131_000, 132_000, 0.05}} },
 		"one message at a time": func(s *Scenario) { s.Window, s.Prefetch, s.Count = 1, 1, 200 },
 		"multiple acks":         func(s *Scenario) { s.AckEvery = 50 },
@@ -62,12 +62,12 @@ func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
 	for name, client := range drivers {
 		t.Run(name, func(t *testing.T) {
 			target, stop := startNull(t)
-			scenario := Throughput()
+			scenario := throughput()
 			scenario.Driver, scenario.WarmUp, scenario.Duration = client, 0, time.Minute
 			drop := time.AfterFunc(200*time.Millisecond, stop)
 			defer drop.Stop()
 			_, err := Run(t.Context(), target, scenario)
-			if err == nil || errors.Is(err, ErrVerification) {
+			if err == nil || errors.Is(err, errVerification) {
 				t.Errorf("Run returned %v, want a connection error", err)
 			}
 		})
@@ -108,7 +108,7 @@ func (a countedAdmin) Delete(t driver.Topology) error {
 
 func TestAnInterruptedRunDeletesItsQueues(t *testing.T) {
 	target, _ := startNull(t)
-	scenario := Throughput()
+	scenario := throughput()
 	counted := &deletions{Driver: drivers["lean"]}
 	scenario.Driver, scenario.Queues, scenario.WarmUp, scenario.Duration = counted, 1, 0, time.Minute
 	ctx, cancel := context.WithCancel(t.Context())

@@ -63,11 +63,11 @@ func TestPatternsReportWrongMessages(t *testing.T) {
 			return nil
 		},
 	}
-	ours, err := PeerOf("mirrormq", program(t))
+	ours, err := peerOf("mirrormq", program(t))
 	testsupport.Must(t, err)
 	testsupport.Must(t, ours.use(t.Context(), t.TempDir(), Named{Brokers: 1}, func(target Target) error {
 		for want, step := range faults {
-			s := Throughput()
+			s := throughput()
 			s.WarmUp, s.Duration = 0, time.Nanosecond // one step each
 			if strings.HasSuffix(want, "received") {
 				s.Drain = 2 * time.Second
@@ -75,7 +75,7 @@ func TestPatternsReportWrongMessages(t *testing.T) {
 			r, err := newRun(s)
 			testsupport.Must(t, err)
 			got, err := r.measurePatterns(t.Context(), target, []pattern{{name: "faulty", step: step}})
-			if !errors.Is(err, ErrVerification) || !strings.Contains(err.Error(), want) ||
+			if !errors.Is(err, errVerification) || !strings.Contains(err.Error(), want) ||
 				!slices.Equal(got.Patterns, []report.Pattern{{Name: "faulty", Rate: -1}}) {
 				t.Errorf("got %+v and the error %v, want no rate and a failed verification with %q", got.Patterns, err, want)
 			}

@@ -100,7 +100,7 @@ func apply(c *cli.Context, s *Scenario) error {
 	}
 	if c.IsSet("size") {
 		var err error
-		s.Sizes, err = ParseSizes(c.String("size"))
+		s.Sizes, err = parseSizes(c.String("size"))
 		return err
 	}
 	return nil

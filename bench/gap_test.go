@@ -35,7 +35,7 @@ func TestScheduledKillStartsMeasuringGaps(t *testing.T) {
 			Leader: func(context.Context, string) (int, error) { return 1, nil },
 			Kill:   func(broker int) { killed = broker },
 		}
-		s := Throughput()
+		s := throughput()
 		s.KillAfter = time.Second
 		r, err := newRun(s)
 		testsupport.Must(t, err)

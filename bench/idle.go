@@ -17,8 +17,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// IdleReport holds the results of Idle.
-type IdleReport struct {
+// idleReport holds the results of idle.
+type idleReport struct {
 	Broker                string
 	Connections, Channels int
 	// Opening is how long it took to open all connections.
@@ -28,7 +28,7 @@ type IdleReport struct {
 }
 
 // Write prints the report as human-readable text.
-func (r IdleReport) Write(w io.Writer) error {
+func (r idleReport) Write(w io.Writer) error {
 	grown := r.After.RSS - r.Before.RSS
 	_, err := fmt.Fprintf(w, "%s: %d idle connections of %d channels, opened in %.1f s\n"+
 		"  broker       RSS %s, was %s: %.1f KiB per connection; peak %s\n",
@@ -37,15 +37,15 @@ func (r IdleReport) Write(w io.Writer) error {
 	return err
 }
 
-// FilesFor raises the open-file limit to fit the given number of connections. Brokers that are
+// filesFor raises the open-file limit to fit the given number of connections. Brokers that are
 // started later inherit the limit. Raising the limit may need privileges.
-func FilesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
+func filesFor(connections int) error { return raiseFileLimit(uint64(connections) + 1024) }
 
-// Idle opens connections with the given number of channels each, leaves them idle for the given
+// idle opens connections with the given number of channels each, leaves them idle for the given
 // duration, and reports the broker's memory. The calling process needs resources too: amqp091-go uses
 // a few goroutines and buffers for each connection.
-func Idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (IdleReport, error) {
-	result := IdleReport{Broker: target.Name, Connections: connections, Channels: channels}
+func idle(ctx context.Context, target Target, connections, channels int, settle time.Duration) (idleReport, error) {
+	result := idleReport{Broker: target.Name, Connections: connections, Channels: channels}
 	if len(target.PIDs) == 0 {
 		return result, errors.New("bench: idle measures a process: give its id with --pid")
 	}

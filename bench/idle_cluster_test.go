@@ -51,7 +51,7 @@ func TestMeasureIdleClusters(t *testing.T) {
 type idleCost struct{ percent, switches, mebibytes, busiest float64 }
 
 func measureIdleCluster(ctx context.Context, t *testing.T, peer Peer, brokers int) (cost idleCost, err error) {
-	err = WithCluster(ctx, peer.Program, serveConfig(peer), brokers, func(c *launch.Cluster) (err error) {
+	err = withCluster(ctx, peer.Program, serveConfig(peer), brokers, func(c *launch.Cluster) (err error) {
 		defer c.Kill() // An orderly stop of many brokers takes long.
 		t.Logf("%s, %d brokers: processes %v", peer.Name(), brokers, c.PIDs())
 		cost, err = idleCostOf(ctx, c.PIDs())

@@ -21,11 +21,11 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
-// searches is how many random offsets LongStream finds, and how many times.
+// searches is how many random offsets longStream finds, and how many times.
 const searches = 21
 
-// LongStreamReport holds the results of LongStream. It leaves the figures about draining empty.
-type LongStreamReport struct {
+// longStreamReport holds the results of longStream. It leaves the figures about draining empty.
+type longStreamReport struct {
 	BacklogReport
 	// Offsets and Times hold how long each new reader waited for its first message, in ascending order.
 	// The wait includes connecting.
@@ -35,17 +35,17 @@ type LongStreamReport struct {
 	// Alone is the confirm latency of a quorum queue without a replay.
 	Alone report.Latency
 	// OverStream and OverAMQP are the results beside a replay over the stream protocol, and over AMQP 0-9-1.
-	OverStream, OverAMQP Disturbance
+	OverStream, OverAMQP disturbance
 }
 
-// Disturbance holds a quorum queue's confirm latency, and the messages per second of the replay beside it.
-type Disturbance struct {
+// disturbance holds a quorum queue's confirm latency, and the messages per second of the replay beside it.
+type disturbance struct {
 	Confirm  report.Latency
 	Replayed float64
 }
 
 // Write prints the report as human-readable text.
-func (r LongStreamReport) Write(w io.Writer) error {
+func (r longStreamReport) Write(w io.Writer) error {
 	spread := func(d []time.Duration) string {
 		return fmt.Sprintf("p50 %.2f ms  max %.2f ms", d[len(d)/2].Seconds()*1000, d[len(d)-1].Seconds()*1000)
 	}
@@ -66,13 +66,13 @@ func (r LongStreamReport) Write(w io.Writer) error {
 	return err
 }
 
-// LongStream starts a broker, fills a stream over the stream protocol, and restarts the broker. It then
+// longStream starts a broker, fills a stream over the stream protocol, and restarts the broker. It then
 // finds places in the stream, and measures a queue's confirms for the given duration, three times.
-func LongStream(ctx context.Context, program launch.Program, dir string, o BacklogOptions, duration time.Duration) (result LongStreamReport, err error) {
+func longStream(ctx context.Context, program launch.Program, dir string, o backlogOptions, duration time.Duration) (result longStreamReport, err error) {
 	result.BacklogReport = BacklogReport{Broker: program.Name(), Messages: o.Messages, Size: o.Size, Killed: o.Kill}
 	addresses := map[string]string{}
 	r, err := newRun(Scenario{
-		Publishers: 1, Queues: 1, QueueType: "stream", Sizes: Fixed(o.Size), Count: o.Messages,
+		Publishers: 1, Queues: 1, QueueType: "stream", Sizes: fixed(o.Size), Count: o.Messages,
 		Window: 20_000, Prefetch: 1000, AckEvery: 500, Driver: driver.Stream{Addresses: addresses},
 	})
 	if err != nil {
@@ -107,7 +107,7 @@ func LongStream(ctx context.Context, program launch.Program, dir string, o Backl
 
 // awaitStream adds the wait for the first message to the restart's time. RabbitMQ opens its ports before
 // it can serve a stream, and closes the readers' connections until then.
-func (r *run) awaitStream(ctx context.Context, url string, result *LongStreamReport) error {
+func (r *run) awaitStream(ctx context.Context, url string, result *longStreamReport) error {
 	began := time.Now()
 	for {
 		_, err := r.firstAt(ctx, url, int64(0), new([]time.Duration))
@@ -119,7 +119,7 @@ func (r *run) awaitStream(ctx context.Context, url string, result *LongStreamRep
 }
 
 // search finds random offsets, and the times at which their messages were sent.
-func (r *run) search(ctx context.Context, url string, result *LongStreamReport) error {
+func (r *run) search(ctx context.Context, url string, result *longStreamReport) error {
 	for range searches {
 		offset := rand.Int64N(int64(r.Count))
 		found, err := r.firstAt(ctx, url, offset, &result.Offsets)
@@ -168,7 +168,7 @@ func (r *run) firstAt(ctx context.Context, url string, start any, waits *[]time.
 
 // disturb verifies the whole stream. It then measures a quorum queue's confirms alone, and beside a replay over
 // each protocol.
-func (r *run) disturb(ctx context.Context, target Target, duration time.Duration, result *LongStreamReport) error {
+func (r *run) disturb(ctx context.Context, target Target, duration time.Duration, result *longStreamReport) error {
 	cost, err := r.replay(ctx, target, 1, &result.Problems)
 	result.Replayed = cost.rate
 	if err != nil {
@@ -190,7 +190,7 @@ func (r *run) disturb(ctx context.Context, target Target, duration time.Duration
 }
 
 // replayBeside replays the stream again and again, as fast as the broker allows, while the scenario runs.
-func (r *run) replayBeside(ctx context.Context, target Target, queue Scenario) (Disturbance, error) {
+func (r *run) replayBeside(ctx context.Context, target Target, queue Scenario) (disturbance, error) {
 	var replayErr error
 	var replaying sync.WaitGroup
 	var acks atomic.Uint64
@@ -208,7 +208,7 @@ func (r *run) replayBeside(ctx context.Context, target Target, queue Scenario) (
 	if !errors.Is(replayErr, context.Canceled) {
 		err = errors.Join(err, replayErr)
 	}
-	return Disturbance{Confirm: disturbed.Confirm, Replayed: rate}, err
+	return disturbance{Confirm: disturbed.Confirm, Replayed: rate}, err
 }
 
 func longStreamCommand(binary string) *cli.Command {
@@ -221,7 +221,7 @@ func longStreamCommand(binary string) *cli.Command {
 			&cli.BoolFlag{Name: "kill", Usage: "kill the broker (SIGKILL) instead of stopping it"},
 		),
 		Action: func(c *cli.Context) error {
-			peer, err := PeerOf(c.String("broker"), c.String("binary"))
+			peer, err := peerOf(c.String("broker"), c.String("binary"))
 			size, sizeErr := parseSize(c.String("size"))
 			if err = cmp.Or(err, sizeErr); err != nil {
 				return err
@@ -230,8 +230,8 @@ func longStreamCommand(binary string) *cli.Command {
 				return fmt.Errorf("bench: %s doesn't have the stream protocol: use --broker mirrormq or rabbitmq", peer.Name())
 			}
 			return inDirectory(c.String("dir"), func(own string) error {
-				options := BacklogOptions{Messages: c.Int("messages"), Size: size, Kill: c.Bool("kill")}
-				report, err := LongStream(c.Context, peer.Program, own, options, c.Duration("duration"))
+				options := backlogOptions{Messages: c.Int("messages"), Size: size, Kill: c.Bool("kill")}
+				report, err := longStream(c.Context, peer.Program, own, options, c.Duration("duration"))
 				return show(c, report, err)
 			})
 		},

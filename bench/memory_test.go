@@ -132,7 +132,7 @@ func playInMemory(t *testing.T, broker *memoryBroker, s Scenario) (result report
 
 // counted returns a scenario that sends exactly n messages.
 func counted(n int) Scenario {
-	s := Throughput()
+	s := throughput()
 	s.WarmUp, s.Duration, s.Count = 0, 0, n
 	return s
 }

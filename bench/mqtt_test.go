@@ -69,7 +69,7 @@ func TestDevicesThatCannotConnectLeaveTheRowsEmpty(t *testing.T) {
 	list, err := scenarios(t, "--scenario", "mqtt-devices", "--connections", "1", "--warm-up", "0")
 	testsupport.Must(t, err)
 	got, err := Run(t.Context(), Target{URLs: []string{""}, MQTT: []string{listener.Addr().String()}}, list[0].Scenario)
-	if !errors.Is(err, ErrVerification) || !strings.Contains(err.Error(), "only 0 of 1") || got.Patterns[0].Rate >= 0 {
+	if !errors.Is(err, errVerification) || !strings.Contains(err.Error(), "only 0 of 1") || got.Patterns[0].Rate >= 0 {
 		t.Errorf("got %+v and the error %v, want no figure and a failed verification", got.Patterns, err)
 	}
 }

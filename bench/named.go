@@ -23,14 +23,14 @@ func Scenarios() []Named {
 
 // vary returns a variation of Throughput.
 func vary(name, what string, brokers int, change func(*Scenario)) Named {
-	s := Throughput()
+	s := throughput()
 	s.Name, s.Duration = name, 15*time.Second
 	change(&s)
 	return Named{Scenario: s, Brokers: brokers, What: what}
 }
 
 func typical(s *Scenario) {
-	s.Publishers, s.Window, s.Sizes = 60, 1, Fixed(600)
+	s.Publishers, s.Window, s.Sizes = 60, 1, fixed(600)
 	s.FanOut, s.Topics, s.Queues = true, 4, 12
 	s.Consumers, s.Prefetch = 24, 20
 }
@@ -77,10 +77,10 @@ func queueScenarios() []Named {
 			s.Window, s.Prefetch, s.Rate = 100, 100, 10_000
 		}),
 		vary("large-messages", "three brokers, 1 MiB a message, 2 publishers with 16 unconfirmed, 2 consumers", 3, func(s *Scenario) {
-			s.Sizes, s.Window, s.Prefetch = Fixed(1<<20), 16, 16
+			s.Sizes, s.Window, s.Prefetch = fixed(1<<20), 16, 16
 		}),
 		vary("everyday", "steps a second of ordinary programs: amqp091-go, 300 bytes, one step after the other, durable classic queues", 1, func(s *Scenario) {
-			s.Patterns, s.QueueType, s.Sizes = true, "classic", Fixed(300)
+			s.Patterns, s.QueueType, s.Sizes = true, "classic", fixed(300)
 			s.WarmUp, s.Duration = 100*time.Millisecond, 700*time.Millisecond
 		}),
 	}
@@ -89,7 +89,7 @@ func queueScenarios() []Named {
 func protocolScenarios() []Named {
 	return []Named{
 		vary("streams", "one stream, 100 bytes: 2 publishers with 5,000 unconfirmed and a reader that follows; then a replay by 1 reader, and by 4", 1, func(s *Scenario) {
-			s.Streams, s.QueueType, s.Sizes, s.Consumers = true, "stream", Fixed(100), 4
+			s.Streams, s.QueueType, s.Sizes, s.Consumers = true, "stream", fixed(100), 4
 			s.Window, s.Prefetch, s.AckEvery = 5000, 5000, 500
 			s.WarmUp, s.Duration = time.Second, 3*time.Second
 		}),
@@ -97,11 +97,11 @@ func protocolScenarios() []Named {
 			s.AMQP10, s.WarmUp, s.Duration = true, time.Second, 4*time.Second
 		}),
 		vary("mqtt-sessions", "MQTT at QoS 1: three brokers, 256 bytes, 2 publishers with 500 unconfirmed, 2 persistent sessions with 500 unacked", 3, func(s *Scenario) {
-			s.MQTT, s.Queues, s.Sizes = MQTTSessions, 2, Fixed(256)
+			s.MQTT, s.Queues, s.Sizes = MQTTSessions, 2, fixed(256)
 			s.WarmUp, s.Duration = 2*time.Second, 5*time.Second
 		}),
 		vary("mqtt-fan-out", "MQTT at QoS 0: one broker, 64 bytes, bursts of 100 messages to 1,000 subscribers", 1, func(s *Scenario) {
-			s.MQTT, s.Consumers, s.Window, s.Sizes = MQTTFanOut, 1000, 100, Fixed(64)
+			s.MQTT, s.Consumers, s.Window, s.Sizes = MQTTFanOut, 1000, 100, fixed(64)
 			s.WarmUp, s.Duration = time.Second, 5*time.Second
 		}),
 		vary("mqtt-devices", "MQTT: one broker, 10,000 devices with clean sessions are idle, and then reconnect and subscribe at once", 1, func(s *Scenario) {

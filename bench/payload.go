@@ -12,8 +12,8 @@ import (
 const MinimumSize = 32
 
 var (
-	// ErrBody is returned for a body that is too short or fails its checksum.
-	ErrBody = errors.New("bench: body damaged")
+	// errBody is returned for a body that is too short or fails its checksum.
+	errBody = errors.New("bench: body damaged")
 
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	epoch      = time.Now()
@@ -50,10 +50,10 @@ func (s stamp) put(body []byte) {
 	binary.BigEndian.PutUint32(body, crc32.Checksum(body[4:], castagnoli))
 }
 
-// readStamp verifies body and returns its stamp, or ErrBody.
+// readStamp verifies body and returns its stamp, or errBody.
 func readStamp(body []byte) (stamp, error) {
 	if len(body) < MinimumSize || binary.BigEndian.Uint32(body) != crc32.Checksum(body[4:], castagnoli) {
-		return stamp{}, ErrBody
+		return stamp{}, errBody
 	}
 	return stamp{
 		from:     binary.BigEndian.Uint32(body[4:]),

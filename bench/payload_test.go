@@ -22,13 +22,13 @@ func TestReadStampDetectsBitFlipsAndTruncation(t *testing.T) {
 	stamp{from: 3, sequence: 4, sentAt: 5, run: 6}.put(body)
 	for bit := range len(body) * 8 {
 		body[bit/8] ^= 1 << (bit % 8)
-		if _, err := readStamp(body); !errors.Is(err, ErrBody) {
+		if _, err := readStamp(body); !errors.Is(err, errBody) {
 			t.Errorf("with bit %d flipped readStamp returned %v, want ErrBody", bit, err)
 		}
 		body[bit/8] ^= 1 << (bit % 8)
 	}
 	for length := range body {
-		if _, err := readStamp(body[:length]); !errors.Is(err, ErrBody) {
+		if _, err := readStamp(body[:length]); !errors.Is(err, errBody) {
 			t.Errorf("for the first %d bytes readStamp returned %v, want ErrBody", length, err)
 		}
 	}

@@ -38,12 +38,12 @@ type Peer struct {
 	counters func(context.Context, *launch.Cluster) (Counters, error)
 }
 
-// PeerNames lists the names that PeerOf accepts.
-var PeerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null", "mosquitto", "with-secret"}
+// peerNames lists the names that peerOf accepts.
+var peerNames = []string{"mirrormq", "rabbitmq", "jetstream", "jetstream-sync", "null", "mosquitto", "with-secret"}
 
-// PeerOf returns the named peer. binary is the path of the mirrormq program, which contains every
+// peerOf returns the named peer. binary is the path of the mirrormq program, which contains every
 // peer except RabbitMQ and mosquitto.
-func PeerOf(name, binary string) (Peer, error) {
+func peerOf(name, binary string) (Peer, error) {
 	switch name {
 	case "mirrormq":
 		return mirrorMQ(launch.MirrorMQ{Binary: binary}), nil
@@ -67,7 +67,7 @@ func PeerOf(name, binary string) (Peer, error) {
 	case "null":
 		return Peer{Program: launch.Null{Binary: binary}, isNull: true}, nil
 	default:
-		return Peer{}, fmt.Errorf("bench: unknown broker %q: use one of %s", name, strings.Join(PeerNames, ", "))
+		return Peer{}, fmt.Errorf("bench: unknown broker %q: use one of %s", name, strings.Join(peerNames, ", "))
 	}
 }
 
@@ -131,7 +131,7 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 		defer network.close()
 		config.Relay = network.relay
 	}
-	return WithCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error {
+	return withCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error {
 		target := p.target(c)
 		if s.countsOutside {
 			target.outside = func(ctx context.Context) outsideCounts { return countOutside(ctx, c) }
@@ -308,7 +308,7 @@ func peerNamed(ctx context.Context, items []string, binary string, others []Peer
 	case hasValue:
 		return buildOf(ctx, name, value, others)
 	}
-	peer, err := PeerOf(name, binary)
+	peer, err := peerOf(name, binary)
 	if err != nil {
 		return Peer{}, fmt.Errorf("%w, or NAME=PATH for another build of mirrormq, or NAME=URL for a running broker", err)
 	}

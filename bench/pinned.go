@@ -16,8 +16,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// PinnedReport holds the results of Pinned.
-type PinnedReport struct {
+// pinnedReport holds the results of pinned.
+type pinnedReport struct {
 	// Run reports the traffic that passed through the queue while the message was held.
 	Run benchreport.Report
 	// Bytes is the total size of the message bodies in that traffic.
@@ -28,7 +28,7 @@ type PinnedReport struct {
 }
 
 // Write prints the report as human-readable text.
-func (r PinnedReport) Write(w io.Writer) error {
+func (r pinnedReport) Write(w io.Writer) error {
 	if err := r.Run.Write(w); err != nil {
 		return err
 	}
@@ -37,20 +37,20 @@ func (r PinnedReport) Write(w io.Writer) error {
 	return err
 }
 
-// Pinned holds one message unacked while at least the given number of bytes pass through the same
+// pinned holds one message unacked while at least the given number of bytes pass through the same
 // queue, and measures the size of the broker's data directory. The held message must still be there
 // at the end. The argument "settle" is the time that the broker gets to clean up before the final
 // measurement.
-func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, scenario Scenario, settle time.Duration) (PinnedReport, error) {
+func pinned(ctx context.Context, target Target, dataDir string, bytes int64, scenario Scenario, settle time.Duration) (pinnedReport, error) {
 	scenario.Name, scenario.Queues = "pinned", 1
 	scenario.WarmUp, scenario.Duration = 0, 0
 	size := scenario.Sizes.Largest()
 	scenario.Count = int((bytes + int64(size) - 1) / int64(max(size, 1)))
 	r, err := newRun(scenario)
 	if err != nil {
-		return PinnedReport{}, err
+		return pinnedReport{}, err
 	}
-	report := PinnedReport{Bytes: int64(r.Count) * int64(size)}
+	report := pinnedReport{Bytes: int64(r.Count) * int64(size)}
 	err = r.withQueues(ctx, target, func() error {
 		conn, ch, err := driver.Dial(target.URLs[0])
 		if err != nil {
@@ -76,7 +76,7 @@ func Pinned(ctx context.Context, target Target, dataDir string, bytes int64, sce
 }
 
 // pastPinned runs the traffic while the message is held, and samples the data directory's size.
-func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, report *PinnedReport) error {
+func (r *run) pastPinned(ctx context.Context, target Target, dataDir string, report *pinnedReport) error {
 	played := make(chan error, 1)
 	go func() {
 		var err error
@@ -136,7 +136,7 @@ func stillHeld(ch *amqp091.Channel, queue string, held amqp091.Delivery) error {
 		return fmt.Errorf("bench: get the held message: %w", err)
 	}
 	if !ok || string(again.Body) != pinnedBody || !again.Redelivered {
-		return fmt.Errorf("%w: the held message did not come back (found %t, redelivered %t)", ErrVerification, ok, again.Redelivered)
+		return fmt.Errorf("%w: the held message did not come back (found %t, redelivered %t)", errVerification, ok, again.Redelivered)
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// ErrVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
+// errVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
 // order. The report has the details.
-var ErrVerification = errors.New("bench: the broker failed verification")
+var errVerification = errors.New("bench: the broker failed verification")
 
 // Target is a broker to measure, or several that form a cluster.
 type Target struct {
@@ -123,7 +123,7 @@ func (r *run) topology() driver.Topology {
 }
 
 // Run declares its own queues, runs the scenario on target, verifies the deliveries and deletes the
-// queues. An error other than ErrVerification means that the run did not finish and the report is
+// queues. An error other than errVerification means that the run did not finish and the report is
 // incomplete.
 func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, error) {
 	if target.Driver != nil {
@@ -467,12 +467,12 @@ func (r *run) ledgers() []*ledger {
 	return ledgers
 }
 
-// fault returns ErrVerification with the report's problems, or nil if there are none.
+// fault returns errVerification with the report's problems, or nil if there are none.
 func fault(r report.Report) error { return verificationError(r.Problems) }
 
 func verificationError(problems []string) error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrVerification, strings.Join(problems, "; "))
+	return fmt.Errorf("%w: %s", errVerification, strings.Join(problems, "; "))
 }

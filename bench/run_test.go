@@ -33,7 +33,7 @@ func TestACountedRunSendsEachMessageOnceAndVerifiesIt(t *testing.T) {
 }
 
 func TestATimedRunLeavesTheWarmUpOutOfTheMeasurement(t *testing.T) {
-	s := Throughput()
+	s := throughput()
 	s.WarmUp, s.Duration, s.Rate = 50*time.Millisecond, 100*time.Millisecond, 5000
 	report := playInMemory(t, &memoryBroker{}, s)
 	if report.Confirmed == 0 || report.Confirmed >= report.Total {
@@ -128,7 +128,7 @@ func TestVerificationDetectsBrokerFaults(t *testing.T) {
 			s.Publishers, s.Consumers = 1, 1
 			report := playInMemory(t, &memoryBroker{misbehave: c.misbehave}, s)
 			testsupport.ExpectText(t, "the problems", strings.Join(report.Problems, "; "), c.want)
-			if err := fault(report); !errors.Is(err, ErrVerification) {
+			if err := fault(report); !errors.Is(err, errVerification) {
 				t.Errorf("got error %v, want ErrVerification", err)
 			}
 		})
@@ -161,14 +161,14 @@ func TestNacksFailVerification(t *testing.T) {
 func TestInvalidScenariosAreRefused(t *testing.T) {
 	change := map[string]func(*Scenario){
 		"no publishers":              func(s *Scenario) { s.Publishers = 0 },
-		"body too small for a stamp": func(s *Scenario) { s.Sizes = Fixed(MinimumSize - 1) },
+		"body too small for a stamp": func(s *Scenario) { s.Sizes = fixed(MinimumSize - 1) },
 		"AckEvery above Prefetch":    func(s *Scenario) { s.AckEvery = s.Prefetch + 1 },
 		"prefetch above 65535":       func(s *Scenario) { s.Prefetch = 65536 },
 		"a queue without consumer":   func(s *Scenario) { s.Queues, s.Publishers = 3, 3 },
 		"no duration or count":       func(s *Scenario) { s.Duration = 0 },
 	}
 	for name, change := range change {
-		s := Throughput()
+		s := throughput()
 		change(&s)
 		if _, err := newRun(s); err == nil {
 			t.Errorf("%s: accepted, want an error", name)

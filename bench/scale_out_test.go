@@ -132,7 +132,7 @@ type scaleSample struct {
 
 // measure starts the cluster, and runs the load. The limit applies only during the load.
 func (r *scaleRun) measure(ctx context.Context, t *testing.T) error {
-	return WithCluster(ctx, r.peer.Program, serveConfig(r.peer), r.brokers, func(c *launch.Cluster) error {
+	return withCluster(ctx, r.peer.Program, serveConfig(r.peer), r.brokers, func(c *launch.Cluster) error {
 		if r.peer.isBuild() {
 			if err := awaitPreferredLeaders(ctx, c); err != nil {
 				return err
@@ -162,11 +162,11 @@ func (r *scaleRun) measure(ctx context.Context, t *testing.T) error {
 }
 
 func scaleScenario() Scenario {
-	s := Throughput()
+	s := throughput()
 	s.Queues, s.Publishers, s.Consumers = *scaleQueues, *scaleQueues, *scaleQueues
 	s.Window, s.Prefetch = *scaleWindow, *scaleWindow
 	s.WarmUp, s.Duration = *scaleWarmUp, *scaleDuration
-	s.Sizes = Fixed(*scaleBody)
+	s.Sizes = fixed(*scaleBody)
 	s.Rate = *scaleRate
 	return s
 }

@@ -86,19 +86,19 @@ type Scenario struct {
 	Driver driver.Driver
 }
 
-// Throughput returns the main scenario for comparisons with RabbitMQ. Two publishers each keep up
+// throughput returns the main scenario for comparisons with RabbitMQ. Two publishers each keep up
 // to 500 messages unconfirmed, and two consumers ack each message.
-func Throughput() Scenario {
+func throughput() Scenario {
 	return Scenario{
 		Name: "throughput", Publishers: 2, Consumers: 2, Queues: 1, QueueType: "quorum",
-		Sizes: Fixed(1024), Window: 500, Prefetch: 500, AckEvery: 1,
+		Sizes: fixed(1024), Window: 500, Prefetch: 500, AckEvery: 1,
 		WarmUp: 5 * time.Second, Duration: 20 * time.Second, Drain: 30 * time.Second,
 	}
 }
 
 // Latency returns a scenario with one publisher that waits for each confirm, and one consumer.
 func Latency() Scenario {
-	s := Throughput()
+	s := throughput()
 	s.Name, s.Publishers, s.Consumers, s.Window = "latency", 1, 1, 1
 	s.WarmUp, s.Duration = 2*time.Second, 10*time.Second
 	return s

@@ -20,12 +20,12 @@ type SizeRange struct {
 	Weight    float64
 }
 
-// Fixed returns a distribution with a single size.
-func Fixed(size int) Sizes { return Sizes{{size, size, 1}} }
+// fixed returns a distribution with a single size.
+func fixed(size int) Sizes { return Sizes{{size, size, 1}} }
 
-// ParseSizes reads one size ("1024", "1KiB"), a range ("100-4KiB") or several of
+// parseSizes reads one size ("1024", "1KiB"), a range ("100-4KiB") or several of
 // either with weights ("100:8,1KiB-4KiB:1.5,64KiB:0.5").
-func ParseSizes(text string) (Sizes, error) {
+func parseSizes(text string) (Sizes, error) {
 	var sizes Sizes
 	for part := range strings.SplitSeq(text, ",") {
 		span, weight, weighted := strings.Cut(part, ":")
@@ -56,7 +56,7 @@ func parseSize(text string) (int, error) {
 	return int(n), err
 }
 
-// String returns s in the format of ParseSizes.
+// String returns s in the format of parseSizes.
 func (s Sizes) String() string {
 	parts := make([]string, len(s))
 	for i, r := range s {

@@ -48,9 +48,9 @@ func TestStreamsBesideRabbitMQ(t *testing.T) {
 
 func TestALongStreamIsSearchedAndReplayedAfterARestart(t *testing.T) {
 	t.Parallel()
-	options := BacklogOptions{Messages: 100_000, Size: MinimumSize, Kill: true}
-	measure := func(window time.Duration) LongStreamReport {
-		got, err := LongStream(t.Context(), launch.MirrorMQ{Binary: program(t)}, t.TempDir(), options, window)
+	options := backlogOptions{Messages: 100_000, Size: MinimumSize, Kill: true}
+	measure := func(window time.Duration) longStreamReport {
+		got, err := longStream(t.Context(), launch.MirrorMQ{Binary: program(t)}, t.TempDir(), options, window)
 		testsupport.Must(t, marked(err))
 		return got
 	}

@@ -152,7 +152,7 @@ func hangs(now, oldest time.Time, hang time.Duration) bool {
 
 // ParseBeats calls fn with each beat of a datagram.
 //
-// Errors: ErrMessage. In that case fn was already called with the beats that precede the malformed one.
+// Errors: errMessage. In that case fn was already called with the beats that precede the malformed one.
 func ParseBeats(b []byte, fn func(Beat)) error {
 	r := varint.NewReader(b)
 	if !IsBeats(b) {
@@ -168,5 +168,5 @@ func ParseBeats(b []byte, fn func(Beat)) error {
 			fn(beat)
 		}
 	}
-	return r.Err(ErrMessage)
+	return r.Err(errMessage)
 }

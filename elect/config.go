@@ -95,15 +95,15 @@ type Timing struct {
 // mirror catch up before the transfer, and refuses proposals meanwhile.
 const caughtUp = 128
 
-// ErrConfig is returned by New for a Config that cannot work.
-var ErrConfig = errors.New("elect: bad configuration")
+// errConfig is returned by New for a Config that cannot work.
+var errConfig = errors.New("elect: bad configuration")
 
 func (c *Config) validate() error {
 	if c.Self == "" || len(c.Self) > maxName {
-		return fmt.Errorf("%w: Self %q is empty or too long", ErrConfig, c.Self)
+		return fmt.Errorf("%w: Self %q is empty or too long", errConfig, c.Self)
 	}
 	if c.Jitter == nil {
-		return fmt.Errorf("%w: Jitter is nil", ErrConfig)
+		return fmt.Errorf("%w: Jitter is nil", errConfig)
 	}
 	if err := validVoters(c.Voters); err != nil {
 		return err
@@ -122,11 +122,11 @@ func nobody(string) bool { return false }
 
 func validVoters(voters []string) error {
 	if len(voters) == 0 || len(voters) > maxVoters {
-		return fmt.Errorf("%w: the number of voters (%d) is out of range", ErrConfig, len(voters))
+		return fmt.Errorf("%w: the number of voters (%d) is out of range", errConfig, len(voters))
 	}
 	for i, name := range voters {
 		if name == "" || len(name) > maxName || slices.Contains(voters[:i], name) {
-			return fmt.Errorf("%w: voters %q: a name is empty, too long or repeated", ErrConfig, voters)
+			return fmt.Errorf("%w: voters %q: a name is empty, too long or repeated", errConfig, voters)
 		}
 	}
 	return nil

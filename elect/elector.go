@@ -135,7 +135,7 @@ type Elector struct {
 
 // New returns the elector of a group, with no leader known and every peer down.
 //
-// Errors: ErrConfig.
+// Errors: errConfig.
 func New(config Config, now time.Time) (*Elector, error) {
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ func (e *Elector) setVoters(names []string) {
 // SetVoters changes the voters. The list begins with the preferred leader. A new voter counts as down
 // until PeerUp is called for it.
 //
-// Errors: ErrConfig.
+// Errors: errConfig.
 func (e *Elector) SetVoters(now time.Time, voters []string) error {
 	if err := validVoters(voters); err != nil {
 		return err

@@ -379,11 +379,11 @@ func TestHandOverRetriesWithTheNextMirror(t *testing.T) {
 
 func TestTransferTo(t *testing.T) {
 	l := newLone(t)
-	if err := l.TransferTo(l.now, "b3"); !errors.Is(err, ErrTransfer) {
+	if err := l.TransferTo(l.now, "b3"); !errors.Is(err, errTransfer) {
 		t.Errorf("TransferTo on a mirror returned %v, want ErrTransfer", err)
 	}
 	l.led()
-	if err := l.TransferTo(l.now, "b9"); !errors.Is(err, ErrTransfer) {
+	if err := l.TransferTo(l.now, "b9"); !errors.Is(err, errTransfer) {
 		t.Errorf("TransferTo a non-member returned %v, want ErrTransfer", err)
 	}
 	if err := l.TransferTo(l.now, "b2"); err != nil {
@@ -398,7 +398,7 @@ func TestTransferTo(t *testing.T) {
 		t.Errorf("sent %+v, want two announcements of an ordered transfer to b3", sent)
 	}
 	l.PeerDown(l.now, "b1")
-	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, ErrTransfer) {
+	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, errTransfer) {
 		t.Errorf("TransferTo a dead broker returned %v, want ErrTransfer", err)
 	}
 }
@@ -455,7 +455,7 @@ func TestAConfigurationIsChecked(t *testing.T) {
 		{Self: "a", Voters: []string{"a", ""}, Jitter: jitter},
 		{Self: "a", Voters: []string{"a"}},
 	} {
-		if _, err := New(c, start); !errors.Is(err, ErrConfig) {
+		if _, err := New(c, start); !errors.Is(err, errConfig) {
 			t.Errorf("New(%+v) returned %v, want ErrConfig", c, err)
 		}
 	}

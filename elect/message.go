@@ -68,8 +68,8 @@ const (
 	maxVoters = 64
 )
 
-// ErrMessage is returned for a malformed datagram.
-var ErrMessage = errors.New("elect: malformed datagram")
+// errMessage is returned for a malformed datagram.
+var errMessage = errors.New("elect: malformed datagram")
 
 // AppendMessage appends m to the datagram dst, which must be empty or already contain messages.
 //
@@ -117,7 +117,7 @@ func IsBeats(b []byte) bool {
 // ParseMessages calls fn with each message of a datagram. A message shares no memory
 // with b.
 //
-// Errors: ErrMessage. In that case fn was already called with the messages that precede the
+// Errors: errMessage. In that case fn was already called with the messages that precede the
 // malformed one.
 func ParseMessages(b []byte, fn func(Message)) error {
 	r := varint.NewReader(b)
@@ -130,7 +130,7 @@ func ParseMessages(b []byte, fn func(Message)) error {
 			fn(m)
 		}
 	}
-	return r.Err(ErrMessage)
+	return r.Err(errMessage)
 }
 
 func parseMessage(r *varint.Reader) Message {

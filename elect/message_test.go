@@ -51,7 +51,7 @@ func TestAShortenedDatagramIsRefused(t *testing.T) {
 			if n == 2 {
 				continue // The header alone is a valid datagram without messages.
 			}
-			if err := ParseMessages(datagram[:n], func(Message) {}); !errors.Is(err, ErrMessage) {
+			if err := ParseMessages(datagram[:n], func(Message) {}); !errors.Is(err, errMessage) {
 				t.Errorf("parsing %d of %d bytes returned %v, want ErrMessage", n, len(datagram), err)
 			}
 		}
@@ -80,10 +80,10 @@ func FuzzParse(f *testing.F) {
 			if err := ParseMessages(again, func(m Message) { third = AppendMessage(third, m) }); err != nil || !bytes.Equal(again, third) {
 				t.Errorf("%x was re-encoded as %x, then as %x (error %v), want a stable encoding", b, again, third, err)
 			}
-		} else if err != nil && !errors.Is(err, ErrMessage) {
+		} else if err != nil && !errors.Is(err, errMessage) {
 			t.Errorf("ParseMessages returned %v, want nil or ErrMessage", err)
 		}
-		if err := ParseBeats(b, func(Beat) {}); err != nil && !errors.Is(err, ErrMessage) {
+		if err := ParseBeats(b, func(Beat) {}); err != nil && !errors.Is(err, errMessage) {
 			t.Errorf("ParseBeats returned %v, want nil or ErrMessage", err)
 		}
 	})

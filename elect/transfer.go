@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// ErrTransfer is returned by TransferTo if leadership cannot be transferred.
-var ErrTransfer = errors.New("elect: leadership cannot be transferred")
+// errTransfer is returned by TransferTo if leadership cannot be transferred.
+var errTransfer = errors.New("elect: leadership cannot be transferred")
 
 // announcedTransfer is a transfer of leadership that a leader announced.
 type announcedTransfer struct {
@@ -45,7 +45,7 @@ func (e *Elector) HasSuccessors() bool {
 // TransferTo transfers leadership to the named broker, at an operator's request. Automatic balancing
 // of leadership is then off for the group, until its leader changes for another reason.
 //
-// Errors: ErrTransfer if this broker does not lead, or the named broker cannot take over.
+// Errors: errTransfer if this broker does not lead, or the named broker cannot take over.
 func (e *Elector) TransferTo(now time.Time, name string) error {
 	return e.transferTo(now, name, Ordered)
 }
@@ -68,17 +68,17 @@ func (e *Elector) transferTo(now time.Time, name string, reason Reason) error {
 	v := e.voter(name)
 	switch {
 	case !e.Leads():
-		return fmt.Errorf("%w: %s leads group %d, not %s", ErrTransfer, orNobody(e.leader.name), e.config.Group, e.config.Self)
+		return fmt.Errorf("%w: %s leads group %d, not %s", errTransfer, orNobody(e.leader.name), e.config.Group, e.config.Self)
 	case v == nil:
-		return fmt.Errorf("%w: %q is not a voter of group %d", ErrTransfer, name, e.config.Group)
+		return fmt.Errorf("%w: %q is not a voter of group %d", errTransfer, name, e.config.Group)
 	case name == e.config.Self:
 		return nil
 	case v.stopping:
-		return fmt.Errorf("%w: %s is being stopped", ErrTransfer, name)
+		return fmt.Errorf("%w: %s is being stopped", errTransfer, name)
 	case !v.up:
-		return fmt.Errorf("%w: %s is not alive", ErrTransfer, name)
+		return fmt.Errorf("%w: %s is not alive", errTransfer, name)
 	case !v.canLead(now):
-		return fmt.Errorf("%w: %s is reachable, but doesn't answer the leader of group %d", ErrTransfer, name, e.config.Group)
+		return fmt.Errorf("%w: %s is reachable, but doesn't answer the leader of group %d", errTransfer, name, e.config.Group)
 	}
 	e.transfer(now, name, reason)
 	return nil

@@ -61,7 +61,7 @@ func TestBrokersThatStopTogetherDoNotHandLeadershipToOneAnother(t *testing.T) {
 	l := newLone(t)
 	l.Receive(l.now, "b1", Message{Kind: Transferring, Group: 7, Term: 1, Name: "b2", Reason: HandedOver})
 	l.led()
-	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, ErrTransfer) {
+	if err := l.TransferTo(l.now, "b1"); !errors.Is(err, errTransfer) {
 		t.Errorf("TransferTo a stopping broker returned %v, want ErrTransfer", err)
 	}
 	l.HandOver(l.now)

@@ -21,11 +21,11 @@ var (
 	ErrNoCheckpoint = errors.New("log: no checkpoint")
 	// ErrDamaged matches every *DamagedError with errors.Is.
 	ErrDamaged = errors.New("log: damaged")
-	// ErrInvalidAppend reports an append that would leave a gap, begins below the floor (the position
+	// errInvalidAppend reports an append that would leave a gap, begins below the floor (the position
 	// of the group's checkpoint), or has an entry that can't be encoded as a record. Such an append
-	// stops the log, with an error that wraps ErrInvalidAppend. Refill also returns this error for an
+	// stops the log, with an error that wraps errInvalidAppend. Refill also returns this error for an
 	// entry that can't be encoded, but does not stop the log, since the entry came from another broker.
-	ErrInvalidAppend = errors.New("log: invalid append")
+	errInvalidAppend = errors.New("log: invalid append")
 )
 
 // DamagedError reports bytes that were durable and have changed. The replica must not vote or serve

@@ -94,10 +94,10 @@ func TestAppendsThatWouldLeaveAHoleStopTheLog(t *testing.T) {
 			if name == "a group's second" {
 				id.Group = 2
 			}
-			if err := await(l, id); !errors.Is(err, ErrInvalidAppend) {
+			if err := await(l, id); !errors.Is(err, errInvalidAppend) {
 				t.Fatalf("the append that begins with entry %v returned %v, want ErrInvalidAppend", g, err)
 			}
-			if err := l.Close(); !errors.Is(err, ErrInvalidAppend) {
+			if err := l.Close(); !errors.Is(err, errInvalidAppend) {
 				t.Fatalf("Close = %v, want ErrInvalidAppend", err)
 			}
 		})

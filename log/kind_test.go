@@ -49,7 +49,7 @@ func TestTheKindOfAnEntryIsKept(t *testing.T) {
 		l = mustOpen(t, dir, o)
 	}
 	err := await(l, Append{Group: 1, Entries: []Entry{{Term: 1, Index: 41, Kind: 16}}})
-	if !errors.Is(err, ErrInvalidAppend) {
+	if !errors.Is(err, errInvalidAppend) {
 		t.Fatalf("appending an entry of kind 16 returned %v, want ErrInvalidAppend", err)
 	}
 }

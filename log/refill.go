@@ -35,7 +35,7 @@ import (
 //
 // Like Append, Refill goes through the writer, with the same group commit and limits. Payloads must
 // not change until the callback is called. If the log has stopped, the callback gets the error that
-// stopped the log. If an entry can't be encoded, the callback gets ErrInvalidAppend before Refill
+// stopped the log. If an entry can't be encoded, the callback gets errInvalidAppend before Refill
 // returns.
 //
 // Log.Read can return a refilled entry, unless the group has its own entry at that index. Once a

@@ -324,7 +324,7 @@ func TestAnInvalidRefillDoesNotStopTheLog(t *testing.T) {
 	dir := t.TempDir()
 	l := mustOpen(t, dir, Options{})
 	for _, e := range []Entry{{Term: 1}, {Term: 1, Index: 1, Kind: maxEntryKind + 1}} {
-		if err := refill(l, 1, []Entry{{Term: 1, Index: 5}, e}); !errors.Is(err, ErrInvalidAppend) {
+		if err := refill(l, 1, []Entry{{Term: 1, Index: 5}, e}); !errors.Is(err, errInvalidAppend) {
 			t.Fatalf("refilling %+v: %v, want ErrInvalidAppend", e, err)
 		}
 	}

@@ -279,7 +279,7 @@ func (w *writer) stageAppend(a *Append) error {
 			lowest = g.writeLast + 1
 		}
 		if e.Index < lowest || e.Index > max(g.writeLast, floor)+1 {
-			return fmt.Errorf("%w: group %d: an entry with index %d can't be appended to entries %d…%d", ErrInvalidAppend, a.Group, e.Index, floor+1, g.writeLast)
+			return fmt.Errorf("%w: group %d: an entry with index %d can't be appended to entries %d…%d", errInvalidAppend, a.Group, e.Index, floor+1, g.writeLast)
 		}
 		if err := checkEntry(a.Group, e); err != nil {
 			return err
@@ -315,7 +315,7 @@ func (w *writer) stageAppend(a *Append) error {
 // checkEntry returns an error if e can't be encoded as a record.
 func checkEntry(id entry.GroupID, e *Entry) error {
 	if e.Index == 0 || int64(len(e.Payload)) > maxRecord-headerSize || e.Kind > maxEntryKind {
-		return fmt.Errorf("%w: group %d: index %d: kind %d, payload of %d bytes", ErrInvalidAppend, id, e.Index, e.Kind, len(e.Payload))
+		return fmt.Errorf("%w: group %d: index %d: kind %d, payload of %d bytes", errInvalidAppend, id, e.Index, e.Kind, len(e.Payload))
 	}
 	return nil
 }

@@ -79,7 +79,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	switch op.Kind {
 	case Enqueue, EnqueueExpiring:
 		// A quorum queue gets its other priority levels only when a message first needs one.
-		if op.HasPriority && op.Priority != DefaultPriority {
+		if op.HasPriority && op.Priority != defaultPriority {
 			m.queues.addQuorumLevels(op, fx)
 		}
 		m.enqueuer.enqueue(ordinal, op, fx)

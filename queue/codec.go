@@ -232,7 +232,7 @@ func AppendProducerSequence(dst []byte, vhost, user string, producer []byte, seq
 }
 
 // AppendPriority appends the priority of the message that the caller enqueues next. Call it after
-// AppendProducerSequence. Without this op, a message has priority 0, or DefaultPriority in a queue with
+// AppendProducerSequence. Without this op, a message has priority 0, or defaultPriority in a queue with
 // Settings.QuorumPriorities. Queues without priorities ignore the op.
 func AppendPriority(dst []byte, priority uint8) []byte {
 	return append(dst, byte(Prioritized), priority)

@@ -37,7 +37,7 @@ func TestOnlyTheOwnersAckSchedulesItsQueue(t *testing.T) {
 
 func TestAChangeOfUnackedMessagesIsReportedOnce(t *testing.T) {
 	dq, owners := threeReady(Settings{LimitsLength: true, Overflow: RejectPublish})
-	for _, want := range [][]byte{AppendReportUnacked(nil, 1, 1, 0, 0), nil} {
+	for _, want := range [][]byte{appendReportUnacked(nil, 1, 1, 0, 0), nil} {
 		owners.set(dq, 1, firstSettling)
 		if got := owners.reports.append(nil, map[entry.QueueID]*dispatchQueue{1: dq}); !bytes.Equal(got, want) {
 			t.Errorf("the report is %x, want %x", got, want)

@@ -51,7 +51,7 @@ func sampleOps() []byte {
 	ops = AppendAddRecipient(AppendReserve(ops, 3, 900), 7)
 	ops = AppendRemoveRecipient(AppendMarkRedelivered(AppendAddRecipient(ops, 8), 0), 7)
 	ops = AppendPurge(ops, 2, 3, some[:1])
-	ops = AppendReportUnacked(AppendDelete(ops, 1, true), 3, 2, -1, 1)
+	ops = appendReportUnacked(AppendDelete(ops, 1, true), 3, 2, -1, 1)
 	ops = AppendDeleteEmpty(AppendDeleteEmpty(AppendCreate(ops, 5, Settings{}), 3, some), 5, some)
 	return append(ops, slices.Concat(featureOps()...)...)
 }

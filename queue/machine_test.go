@@ -35,7 +35,7 @@ func TestBatchIsReadAsItWasBuilt(t *testing.T) {
 	ops = AppendEnqueueExpiring(AppendProducerSequence(ops, "", "shop", []byte("p"), maxSequence), time.Second, nil, 0)
 	ops = AppendMarkRedelivered(AppendReserve(ops, 13, 1<<40), 14)
 	ops = AppendRemoveRecipient(AppendAddRecipient(ops, 15), 16)
-	ops = AppendDeleteEmpty(AppendReportUnacked(ops, 17, -3, 1<<40, 9), 18, ranges)
+	ops = AppendDeleteEmpty(appendReportUnacked(ops, 17, -3, 1<<40, 9), 18, ranges)
 	payload := AppendSubmission(AppendBatch(nil, -5), 11, 1000, ops)
 	payload = AppendSubmission(payload, 12, 0, nil)
 

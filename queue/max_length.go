@@ -156,7 +156,7 @@ func (ur *unackedReports) append(dst []byte, queues map[entry.QueueID]*dispatchQ
 		dq.proposed.messages += messages
 		dq.proposed.bytes += bytes
 		dq.proposedCapacity = capacity
-		dst = AppendReportUnacked(dst, dq.state.id, int64(messages), int64(bytes), capacity)
+		dst = appendReportUnacked(dst, dq.state.id, int64(messages), int64(bytes), capacity)
 	}
 	clear(ur.changed)
 	ur.changed = ur.changed[:0]

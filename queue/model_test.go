@@ -120,7 +120,7 @@ func (o modelOp) append(dst []byte) []byte {
 	case MarkRedelivered:
 		return AppendMarkRedelivered(dst, o.queue)
 	case ReportUnacked:
-		return AppendReportUnacked(dst, o.queue, o.messages, o.bytes, o.capacity)
+		return appendReportUnacked(dst, o.queue, o.messages, o.bytes, o.capacity)
 	case AddRecipient:
 		return AppendAddRecipient(dst, o.session)
 	case RemoveRecipient:

@@ -192,7 +192,7 @@ func (w *orderModel) publish() {
 	if w.m.queues.find(1).lower != nil {
 		w.priorities[ref] = priority
 	} else {
-		w.priorities[ref] = DefaultPriority
+		w.priorities[ref] = defaultPriority
 	}
 }
 

@@ -185,11 +185,11 @@ func (e *enqueuer) refuses(op *Op) bool {
 	return false
 }
 
-// AppendReportUnacked appends an op that reports how a queue's unacked messages and body bytes have
+// appendReportUnacked appends an op that reports how a queue's unacked messages and body bytes have
 // changed since the leader's last report. The op also holds the capacity: how many more messages
 // the consumers could receive. Queues that refuse publishes need these numbers to count their ready
 // messages.
-func AppendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
+func appendReportUnacked(dst []byte, q entry.QueueID, messages, bytes int64, capacity uint64) []byte {
 	dst = binary.AppendVarint(appendOp(dst, ReportUnacked, q), messages)
 	return binary.AppendUvarint(binary.AppendVarint(dst, bytes), capacity)
 }

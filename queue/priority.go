@@ -62,7 +62,7 @@ func (q *queueState) levelForOp(op *Op) *Level {
 	case op.HasPriority:
 		return q.levelAt(quorumRank(op.Priority))
 	default:
-		return q.levelAt(quorumRank(DefaultPriority))
+		return q.levelAt(quorumRank(defaultPriority))
 	}
 }
 

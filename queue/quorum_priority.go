@@ -14,11 +14,11 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 // The machine sets Settings.MaxPriority when it adds the levels. Checkpoints and the op Adopt
 // therefore treat the queue like any other queue with priorities.
 const (
-	// DefaultPriority is the priority of a message that has none, in a queue with QuorumPriorities.
-	DefaultPriority       = 4
+	// defaultPriority is the priority of a message that has none, in a queue with QuorumPriorities.
+	defaultPriority       = 4
 	highestQuorumPriority = 31
 	// lastHighRank (27) is the last rank whose priority is above the default.
-	lastHighRank = highestQuorumPriority - DefaultPriority
+	lastHighRank = highestQuorumPriority - defaultPriority
 )
 
 // rankRun is a run of ranks that are served in ascending order.
@@ -30,9 +30,9 @@ var quorumOrder = [...]rankRun{{1, lastHighRank}, {0, 0}, {lastHighRank + 1, hig
 // quorumRank returns the rank of a priority.
 func quorumRank(priority uint8) int {
 	switch p := int(min(priority, highestQuorumPriority)); {
-	case p > DefaultPriority:
+	case p > defaultPriority:
 		return highestQuorumPriority + 1 - p
-	case p < DefaultPriority:
+	case p < defaultPriority:
 		return highestQuorumPriority - p
 	}
 	return 0
@@ -42,7 +42,7 @@ func quorumRank(priority uint8) int {
 func quorumPriority(rank int) uint8 {
 	switch {
 	case rank == 0:
-		return DefaultPriority
+		return defaultPriority
 	case rank <= lastHighRank:
 		return uint8(highestQuorumPriority + 1 - rank)
 	}

@@ -110,7 +110,7 @@ func (p *priorityModel) checkCounts() {
 		want[uint8(m.priority)]++
 	}
 	if got == nil {
-		delete(want, DefaultPriority)
+		delete(want, defaultPriority)
 	}
 	if !maps.Equal(got, want) {
 		p.t.Fatalf("the ready messages by priority are %v, want %v", got, want)

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// ErrMessage is returned by Step for a message that no correct member would send.
-var ErrMessage = errors.New("replicate: invalid message")
+// errMessage is returned by Step for a message that no correct member would send.
+var errMessage = errors.New("replicate: invalid message")
 
 // maxNumber is higher than any real term or index. Larger numbers are rejected, because raft adds to
 // terms and indexes without checking for an overflow.
@@ -19,15 +19,15 @@ const maxNumber = 1 << 62
 func checkMessage(m *raftpb.Message, self uint64) error {
 	switch {
 	case m == nil:
-		return fmt.Errorf("%w: the message is nil", ErrMessage)
+		return fmt.Errorf("%w: the message is nil", errMessage)
 	case m.GetTo() != self:
-		return fmt.Errorf("%w: the recipient is member %x, but this is member %x", ErrMessage, m.GetTo(), self)
+		return fmt.Errorf("%w: the recipient is member %x, but this is member %x", errMessage, m.GetTo(), self)
 	case m.GetFrom() == 0 || m.GetFrom() == self:
-		return fmt.Errorf("%w: the sender %x is zero or this member itself", ErrMessage, m.GetFrom())
+		return fmt.Errorf("%w: the sender %x is zero or this member itself", errMessage, m.GetFrom())
 	case m.GetTerm() == 0:
-		return fmt.Errorf("%w: the term is missing", ErrMessage)
+		return fmt.Errorf("%w: the term is missing", errMessage)
 	case max(m.GetTerm(), m.GetIndex(), m.GetRejectHint()) > maxNumber:
-		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", ErrMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
+		return fmt.Errorf("%w: term %d, index %d or reject hint %d is too large", errMessage, m.GetTerm(), m.GetIndex(), m.GetRejectHint())
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp:
@@ -36,11 +36,11 @@ func checkMessage(m *raftpb.Message, self uint64) error {
 		// A context is empty, or the 8-byte number of a ReadIndex request, or unsolicitedContext, which marks a
 		// response that a mirror has sent without a heartbeat (AskLeader).
 		if size := len(m.GetContext()); size != 0 && size != 8 && string(m.GetContext()) != unsolicitedContext {
-			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", ErrMessage, size)
+			return fmt.Errorf("%w: heartbeat response with a context of %d bytes", errMessage, size)
 		}
 	}
 	if !betweenMembers(m.GetType()) {
-		return fmt.Errorf("%w: unexpected type %v", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: unexpected type %v", errMessage, m.GetType())
 	}
 	return nil
 }
@@ -53,10 +53,10 @@ func checkEntries(m *raftpb.Message) error {
 		index++
 		if e.GetIndex() != index || e.GetTerm() < term || e.GetTerm() == 0 || e.GetTerm() > m.GetTerm() {
 			return fmt.Errorf("%w: an entry has term %d and index %d; want index %d and a nonzero term from %d (the previous entry's) to %d (the leader's)",
-				ErrMessage, e.GetTerm(), e.GetIndex(), index, term, m.GetTerm())
+				errMessage, e.GetTerm(), e.GetIndex(), index, term, m.GetTerm())
 		}
 		if e.GetType() < raftpb.EntryNormal || e.GetType() > raftpb.EntryConfChangeV2 {
-			return fmt.Errorf("%w: the entry with term %d and index %d has the unknown type %d", ErrMessage, e.GetTerm(), e.GetIndex(), e.GetType())
+			return fmt.Errorf("%w: the entry with term %d and index %d has the unknown type %d", errMessage, e.GetTerm(), e.GetIndex(), e.GetType())
 		}
 		term = e.GetTerm()
 	}

@@ -102,8 +102,8 @@ func TestTheSecondVoterGetsNoEntryAfterItsRemoval(t *testing.T) {
 	removal := &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(2))}
 	testsupport.Must(t, leader.node.ProposeConfChange(removal))
 	_, err := leader.node.Propose([]byte("early"))
-	testsupport.ExpectError(t, "a proposal during the removal", err, ErrBusy)
-	testsupport.ExpectError(t, "the repeated removal", leader.node.ProposeConfChange(removal), ErrBusy)
+	testsupport.ExpectError(t, "a proposal during the removal", err, errBusy)
+	testsupport.ExpectError(t, "the repeated removal", leader.node.ProposeConfChange(removal), errBusy)
 	c.exchange(t)
 	index, err := leader.node.Propose([]byte("late"))
 	testsupport.Must(t, err)
@@ -340,7 +340,7 @@ func TestAFailedInstallStopsTheMember(t *testing.T) {
 	}
 	broken := errors.New("broken")
 	c[2].node.Installed(broken)
-	if err := c[2].advance(); !errors.Is(err, broken) || !errors.Is(err, ErrFailed) {
+	if err := c[2].advance(); !errors.Is(err, broken) || !errors.Is(err, errFailed) {
 		t.Errorf("advance returned %v, want ErrFailed with the error of the install", err)
 	}
 }
@@ -357,12 +357,12 @@ func TestAFailedMemberDoesNothing(t *testing.T) {
 	for name, err := range map[string]error{
 		"forget": n.ForgetLeader(), "raise": n.RaiseTerm(9), "transfer": n.TransferLeader(2), "campaign": n.Campaign(),
 	} {
-		testsupport.ExpectError(t, name, err, ErrFailed)
+		testsupport.ExpectError(t, name, err, errFailed)
 	}
 	_, err := n.Offer(entry.Position{})
-	testsupport.ExpectError(t, "Offer", err, ErrFailed)
+	testsupport.ExpectError(t, "Offer", err, errFailed)
 	_, err = n.Install(entry.Position{}, Members{}, nil)
-	testsupport.ExpectError(t, "Install", err, ErrFailed)
+	testsupport.ExpectError(t, "Install", err, errFailed)
 	if n.ConfirmedIndex(QuorumLeader)+n.quorums.match(1) != 0 || len(n.Transfers().Needed(nil))+len(n.Mirrors(nil)) != 0 {
 		t.Error("the failed member still acts as a leader")
 	}

@@ -78,14 +78,14 @@ func AppendMessageHead(dst []byte, to []uint64, m *raftpb.Message) []byte {
 // sendable returns an error if the encoding cannot represent m.
 func sendable(m *raftpb.Message) error {
 	if !betweenMembers(m.GetType()) {
-		return fmt.Errorf("%w: unexpected type %v", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: unexpected type %v", errMessage, m.GetType())
 	}
 	if m.GetSnapshot() != nil || len(m.GetResponses()) > 0 || m.GetVote() != 0 {
-		return fmt.Errorf("%w: %v has fields that only local messages may have", ErrMessage, m.GetType())
+		return fmt.Errorf("%w: %v has fields that only local messages may have", errMessage, m.GetType())
 	}
 	for i, e := range m.GetEntries() {
 		if e.GetIndex() != m.GetIndex()+1+uint64(i) || e.GetType() < 0 || e.GetType() > 0xff {
-			return fmt.Errorf("%w: entry %d of type %v has an invalid type or does not follow index %d", ErrMessage, e.GetIndex(), e.GetType(), m.GetIndex()+uint64(i))
+			return fmt.Errorf("%w: entry %d of type %v has an invalid type or does not follow index %d", errMessage, e.GetIndex(), e.GetType(), m.GetIndex()+uint64(i))
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func betweenMembers(t raftpb.MessageType) bool {
 // allocations, whose size is bounded by len(b). It does not validate the message's content; Node.Step
 // does.
 //
-// Errors: ErrMessage.
+// Errors: errMessage.
 func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
 	r := varint.NewReader(b)
 	kind, flags, recipients := raftpb.MessageType(r.Byte()), r.Byte(), r.Byte()
@@ -134,7 +134,7 @@ func ParseMessage(b []byte, id uint64) (*raftpb.Message, error) {
 	if count := r.Count(3); count > 0 {
 		m.Entries = parseEntries(&r, box.index, count)
 	}
-	if err := r.Done(ErrMessage); err != nil {
+	if err := r.Done(errMessage); err != nil {
 		return nil, err
 	}
 	if !mine {

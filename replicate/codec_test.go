@@ -76,12 +76,12 @@ func TestACutOffMessageIsRefused(t *testing.T) {
 	m.RejectHint, m.Context = new(uint64(5)), []byte("context")
 	b := AppendMessage(nil, []uint64{1, 2}, m)
 	for n := range b {
-		if m, err := ParseMessage(b[:n], 1); !errors.Is(err, ErrMessage) {
+		if m, err := ParseMessage(b[:n], 1); !errors.Is(err, errMessage) {
 			t.Errorf("parsing %d of %d bytes returned %v, %v, want ErrMessage", n, len(b), m, err)
 		}
 	}
 	_, err := ParseMessage(append(b, 0), 1)
-	testsupport.ExpectError(t, "parsing with a trailing byte", err, ErrMessage)
+	testsupport.ExpectError(t, "parsing with a trailing byte", err, errMessage)
 }
 
 // FuzzCodec checks that a round trip through this codec does not change a message. It checks two kinds
@@ -105,7 +105,7 @@ func FuzzCodec(f *testing.F) {
 			same(t, got, m)
 		}
 		parsed, err := ParseMessage(b, one)
-		if (err != nil && !errors.Is(err, ErrMessage)) || (err == nil && parsed != nil && sendable(parsed) != nil) {
+		if (err != nil && !errors.Is(err, errMessage)) || (err == nil && parsed != nil && sendable(parsed) != nil) {
 			t.Fatalf("ParseMessage returned %v, %v, want a sendable message, nil or ErrMessage", parsed, err)
 		}
 		if parsed == nil {

@@ -108,7 +108,7 @@ type Config struct {
 	// calls ForgetRecent a few seconds later. If OnRecent is nil, entries stay until newer entries evict them.
 	OnRecent func()
 	// MaxUncommitted bounds the payload bytes that are proposed but not yet applied. Beyond this bound,
-	// Propose returns ErrBusy. A single proposal may be of any size. 64 MiB by default.
+	// Propose returns errBusy. A single proposal may be of any size. 64 MiB by default.
 	MaxUncommitted uint64
 	// MaxApply bounds the payload bytes that are read and applied at once, and also the bytes that one
 	// Advance applies. A larger entry is applied alone. 1 MiB by default.
@@ -177,26 +177,26 @@ type Completion struct {
 	sequence uint64
 }
 
-// ErrConfig is returned by New for a Config that cannot work.
-var ErrConfig = errors.New("replicate: bad configuration")
+// errConfig is returned by New for a Config that cannot work.
+var errConfig = errors.New("replicate: bad configuration")
 
 func (c *Config) validate() error {
 	switch {
 	case c.ID == raft.None || raft.IsLocalMsgTarget(c.ID):
-		return fmt.Errorf("%w: raft id %d is reserved", ErrConfig, c.ID)
+		return fmt.Errorf("%w: raft id %d is reserved", errConfig, c.ID)
 	case c.Log == nil:
-		return fmt.Errorf("%w: Log is nil", ErrConfig)
+		return fmt.Errorf("%w: Log is nil", errConfig)
 	case c.Notify == nil:
-		return fmt.Errorf("%w: Notify is nil", ErrConfig)
+		return fmt.Errorf("%w: Notify is nil", errConfig)
 	}
 	if c.Members.Empty() {
 		c.Members = Members{Voters: c.Voters}
 	}
 	switch {
 	case c.Transport == nil && !c.Members.sole(c.ID):
-		return fmt.Errorf("%w: no transport to members %+v", ErrConfig, c.Members)
+		return fmt.Errorf("%w: no transport to members %+v", errConfig, c.Members)
 	case c.Members.Has(raft.None):
-		return fmt.Errorf("%w: the members %+v include the id 0", ErrConfig, c.Members)
+		return fmt.Errorf("%w: the members %+v include the id 0", errConfig, c.Members)
 	}
 	if c.Recent == nil {
 		c.Recent = NewBudget(defaultRecent, defaultRecent)

@@ -88,5 +88,5 @@
 //
 // Four failures stop the group on this broker, but not the process: a log error, an apply error, an
 // entry that cannot be read back, and a message that contradicts raft's log (lost.go). The Node then
-// does nothing more and returns ErrFailed. Damage that the owner has found before the start is no failure: see hidden.go.
+// does nothing more and returns errFailed. Damage that the owner has found before the start is no failure: see hidden.go.
 package replicate

@@ -61,7 +61,7 @@ func (n *Node) ForgetLeader() (err error) {
 // ErrNotLeader from now on. If the voter does not take over, proposals resume after an election
 // timeout.
 //
-// Errors: ErrNotLeader, ErrFailed.
+// Errors: ErrNotLeader, errFailed.
 func (n *Node) TransferLeader(to uint64) (err error) {
 	if n.err != nil {
 		return n.err

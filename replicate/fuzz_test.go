@@ -45,10 +45,10 @@ func FuzzStep(f *testing.F) {
 				propose(t, m, "a")
 			}
 			for _, message := range messages {
-				if err := m.node.Step(proto.Clone(message).(*raftpb.Message)); err != nil && !errors.Is(err, ErrMessage) && !errors.Is(err, ErrFailed) {
+				if err := m.node.Step(proto.Clone(message).(*raftpb.Message)); err != nil && !errors.Is(err, errMessage) && !errors.Is(err, errFailed) {
 					t.Fatalf("Step returned %v, want nil, ErrMessage or ErrFailed", err)
 				}
-				if err := m.flush(); err != nil && !errors.Is(err, ErrFailed) {
+				if err := m.flush(); err != nil && !errors.Is(err, errFailed) {
 					t.Fatalf("flush returned %v, want nil or ErrFailed", err)
 				}
 				m.node.Tick()

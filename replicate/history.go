@@ -18,8 +18,8 @@ type History []entry.Position
 // maxHistory is the number of terms in a History.
 const maxHistory = 256
 
-// ErrHistory is returned for bytes that are not a valid encoding of a History.
-var ErrHistory = errors.New("replicate: bad history of terms")
+// errHistory is returned for bytes that are not a valid encoding of a History.
+var errHistory = errors.New("replicate: bad history of terms")
 
 // History returns the history up to the last applied entry.
 func (n *Node) History() History { return slices.Clone(n.history) }
@@ -60,5 +60,5 @@ func ParseHistory(b []byte) (h History, rest []byte, err error) {
 	for range r.Count(2) {
 		h = append(h, entry.Position{Term: r.Uvarint(), Index: r.Uvarint()})
 	}
-	return h, r.Rest(), r.Err(ErrHistory)
+	return h, r.Rest(), r.Err(errHistory)
 }

@@ -77,7 +77,7 @@ func (n *Node) Offer(at entry.Position) (needed bool, err error) {
 // position, and raft tells the leader so.
 //
 // Errors: ErrInstalling while another snapshot is being installed or an Advance is due;
-// ErrMembers if the given members don't include this member; ErrFailed.
+// ErrMembers if the given members don't include this member; errFailed.
 func (n *Node) Install(at entry.Position, members Members, history History) (adopted bool, err error) {
 	switch {
 	case n.err != nil:

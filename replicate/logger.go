@@ -12,7 +12,7 @@ import (
 type raftLogger struct{ to *slog.Logger }
 
 // contradiction is the panic value when raft finds that a message contradicts the local log.
-// Node.recoverRaft turns the panic into ErrFailed.
+// Node.recoverRaft turns the panic into errFailed.
 type contradiction string
 
 func (c contradiction) Error() string { return string(c) }

@@ -64,7 +64,7 @@ func (c *MemberChanges) mayLoseSecondVoter() bool {
 // ProposeConfChange proposes a change of the group's members. If an earlier change is not applied
 // yet, raft appends an empty entry instead of the new change.
 //
-// Errors: ErrNotLeader, ErrBusy, ErrFailed.
+// Errors: ErrNotLeader, errBusy, errFailed.
 func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 	if n.err != nil {
 		return n.err
@@ -73,7 +73,7 @@ func (n *Node) ProposeConfChange(change raftpb.ConfChangeI) (err error) {
 		return ErrNotLeader
 	}
 	if n.changes.mayLoseSecondVoter() {
-		return ErrBusy
+		return errBusy
 	}
 	defer n.recoverRaft(&err)
 	n.dirty = true

@@ -14,17 +14,17 @@ var (
 	// ErrNotLeader is returned for a proposal to a member that does not lead, or is
 	// transferring leadership.
 	ErrNotLeader = errors.New("replicate: not the leader of the group")
-	// ErrBusy is returned for a proposal that would exceed Config.MaxUncommitted, and while a group of two
+	// errBusy is returned for a proposal that would exceed Config.MaxUncommitted, and while a group of two
 	// voters changes its members. The caller should try again after the next Advance that applies an entry.
-	ErrBusy = errors.New("replicate: too many bytes are proposed and not yet applied")
+	errBusy = errors.New("replicate: too many bytes are proposed and not yet applied")
 	// ErrInstalling is returned by Install while an earlier checkpoint is being
 	// installed, or when an Advance is due.
 	ErrInstalling = errors.New("replicate: another checkpoint is being installed")
-	// ErrFailed is returned by a Node that has failed. The failure is permanent; the error wraps its reason.
-	ErrFailed = errors.New("replicate: the group has failed on this broker")
-	// ErrState is returned by New when log, hard state and checkpoint contradict one
+	// errFailed is returned by a Node that has failed. The failure is permanent; the error wraps its reason.
+	errFailed = errors.New("replicate: the group has failed on this broker")
+	// errState is returned by New when log, hard state and checkpoint contradict one
 	// another: this member has lost something that it promised to keep.
-	ErrState = errors.New("replicate: the log and the checkpoint contradict each other")
+	errState = errors.New("replicate: the log and the checkpoint contradict each other")
 )
 
 // Node is one member of one group. Only the loop that owns the Node may call its methods. Any
@@ -70,7 +70,7 @@ type Node struct {
 // and are known to be committed. If the group has no other member, this one campaigns in that Advance,
 // since no other member could lead.
 //
-// Errors: ErrConfig, ErrState, or an error from the log.
+// Errors: errConfig, errState, or an error from the log.
 func New(config Config) (node *Node, err error) {
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func (n *Node) connectParts(stored HardState, promised entry.Position) {
 func initialState(stored HardState, applied entry.Position, known *terms) (HardState, error) {
 	floor, last := known.floor(), known.end()
 	if applied.Index < floor.Index || applied.Index > last.Index || applied.Term != known.at(applied.Index) {
-		return HardState{}, fmt.Errorf("%w: the checkpoint ends at %v, the log holds %v to %v", ErrState, applied, floor, last)
+		return HardState{}, fmt.Errorf("%w: the checkpoint ends at %v, the log holds %v to %v", errState, applied, floor, last)
 	}
 	if stored.Term < last.Term {
 		stored.Term, stored.Vote = last.Term, raft.None
@@ -149,7 +149,7 @@ func initialState(stored HardState, applied entry.Position, known *terms) (HardS
 // when the entry has reached an ack quorum. If this member loses its leadership before then, another
 // entry may get that index.
 //
-// Errors: ErrNotLeader, ErrBusy, ErrFailed.
+// Errors: ErrNotLeader, errBusy, errFailed.
 func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.err != nil {
 		return 0, n.err
@@ -160,10 +160,10 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	// The limit doesn't apply while nothing is uncommitted, or a payload above MaxUncommitted could never be
 	// proposed.
 	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
-		return 0, ErrBusy
+		return 0, errBusy
 	}
 	if n.changes.mayLoseSecondVoter() { // A group of two voters is changing its members.
-		return 0, ErrBusy
+		return 0, errBusy
 	}
 	defer n.recoverRaft(&err)
 	if err := n.raft.Propose(payload); err != nil {
@@ -182,7 +182,7 @@ func (n *Node) refusal(err error) error {
 	}
 	// A leader that is not handing over drops a proposal when it reaches raft's own limit on uncommitted bytes.
 	if status := n.raft.BasicStatus(); status.RaftState == raft.StateLeader && status.LeadTransferee == raft.None {
-		return ErrBusy
+		return errBusy
 	}
 	return ErrNotLeader
 }
@@ -190,7 +190,7 @@ func (n *Node) refusal(err error) error {
 // Step takes a message from another member. From then on, the Node owns the memory of the payloads in
 // the message's entries.
 //
-// Errors: ErrMessage for an invalid message, ErrFailed. A late or obsolete message is not an error.
+// Errors: errMessage for an invalid message, errFailed. A late or obsolete message is not an error.
 func (n *Node) Step(message *raftpb.Message) (err error) {
 	if n.err != nil {
 		return n.err
@@ -312,7 +312,7 @@ func (n *Node) Status() Status {
 // fail stops the Node permanently. The first reason is kept.
 func (n *Node) fail(reason error) error {
 	if n.err == nil {
-		n.err = fmt.Errorf("%w: group %d: %w", ErrFailed, n.config.Group, reason)
+		n.err = fmt.Errorf("%w: group %d: %w", errFailed, n.config.Group, reason)
 		n.outbox.messages = nil
 	}
 	return n.err

@@ -129,7 +129,7 @@ func TestAnApplyErrorFailsTheGroup(t *testing.T) {
 	m.complete()
 	broken := errors.New("broken")
 	_, err := m.node.Advance(func(uint64, uint64, []byte) error { return broken })
-	if !errors.Is(err, ErrFailed) || !errors.Is(err, broken) {
+	if !errors.Is(err, errFailed) || !errors.Is(err, broken) {
 		t.Errorf("Advance returned %v, want ErrFailed with the error of the Apply callback", err)
 	}
 	_, err = m.node.Propose(nil)
@@ -142,7 +142,7 @@ func TestAnUnreadableEntryFailsTheGroup(t *testing.T) {
 	flush(t, m)
 	testsupport.Must(t, m.start())
 	m.log.failure = errors.New("crc")
-	if err := m.advance(); !errors.Is(err, ErrFailed) || !errors.Is(err, m.log.failure) {
+	if err := m.advance(); !errors.Is(err, errFailed) || !errors.Is(err, m.log.failure) {
 		t.Errorf("advance returned %v, want ErrFailed with the log's error", err)
 	}
 	m.node.Tick()
@@ -157,7 +157,7 @@ func TestALogThatReturnsAnotherEntryFailsTheGroup(t *testing.T) {
 	flush(t, m)
 	testsupport.Must(t, m.start())
 	m.log.entries[0].Term = 9
-	testsupport.ExpectError(t, "advance", m.advance(), ErrFailed)
+	testsupport.ExpectError(t, "advance", m.advance(), errFailed)
 }
 
 // follower returns a member of a group of three. The member has applied one entry from leader 2.
@@ -199,7 +199,7 @@ func TestAContradictionThatRaftFindsFailsTheGroup(t *testing.T) {
 	heartbeat := &raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)), Commit: new(uint64(3)),
 	}
-	if err := m.node.Step(heartbeat); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "tocommit(3)") {
+	if err := m.node.Step(heartbeat); !errors.Is(err, errFailed) || !strings.Contains(err.Error(), "tocommit(3)") {
 		t.Errorf("Step returned %v, want ErrFailed with raft's text about tocommit(3)", err)
 	}
 }
@@ -227,9 +227,9 @@ func TestStepRefusesInvalidMessages(t *testing.T) {
 	} {
 		message := good()
 		spoil(message)
-		testsupport.ExpectError(t, name+": Step", m.node.Step(message), ErrMessage)
+		testsupport.ExpectError(t, name+": Step", m.node.Step(message), errMessage)
 	}
-	testsupport.ExpectError(t, "Step(nil)", m.node.Step(nil), ErrMessage)
+	testsupport.ExpectError(t, "Step(nil)", m.node.Step(nil), errMessage)
 	stranger := &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(uint64(9)), To: new(uint64(1)), Term: new(uint64(1))}
 	if err := m.node.Step(stranger); err != nil {
 		t.Error(err)
@@ -248,7 +248,7 @@ func TestALostLogFailsTheGroup(t *testing.T) {
 	heartbeat := &raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1)), Commit: new(uint64(7)),
 	}
-	if err := m.node.Step(heartbeat); !errors.Is(err, ErrFailed) || !strings.Contains(err.Error(), "lost") {
+	if err := m.node.Step(heartbeat); !errors.Is(err, errFailed) || !strings.Contains(err.Error(), "lost") {
 		t.Errorf("Step returned %v, want ErrFailed with a text about lost entries", err)
 	}
 	if m.sent = nil; m.flush() == nil || len(m.sent) > 0 {
@@ -286,7 +286,7 @@ func TestNewRefusesAConfigThatCannotWork(t *testing.T) {
 		"no voters":         {ID: 1, Log: log, Notify: notify},
 		"a voter with id 0": {ID: 1, Voters: []uint64{1, 0}, Log: log, Notify: notify, Transport: &member{}},
 	} {
-		if _, err := New(config); !errors.Is(err, ErrConfig) {
+		if _, err := New(config); !errors.Is(err, errConfig) {
 			t.Errorf("%s: New returned %v, want ErrConfig", name, err)
 		}
 	}
@@ -296,7 +296,7 @@ func TestNewRefusesACheckpointThatTheLogDoesNotKnow(t *testing.T) {
 	log := &fakeLog{floor: entry.Position{Term: 2, Index: 5}, entries: []Entry{{Term: 2, Index: 6}, {Term: 3, Index: 7}}}
 	for _, applied := range []entry.Position{{}, {Term: 2, Index: 4}, {Term: 3, Index: 8}, {Term: 3, Index: 6}, {Term: 2, Index: 7}} {
 		_, err := New(Config{ID: 1, Voters: []uint64{1}, Log: log, Notify: func(Completion) {}, Applied: applied})
-		if !errors.Is(err, ErrState) {
+		if !errors.Is(err, errState) {
 			t.Errorf("applied %v: New returned %v, want ErrState", applied, err)
 		}
 	}
@@ -401,14 +401,14 @@ func TestAMalformedConfigurationChangeFailsTheGroup(t *testing.T) {
 		if err == nil {
 			err = m.flush()
 		}
-		if payload != "" && !errors.Is(err, ErrFailed) {
+		if payload != "" && !errors.Is(err, errFailed) {
 			t.Errorf("payload %q gave error %v, want ErrFailed", payload, err)
 		}
 	}
 	m := newMember(Config{ID: 1, Voters: []uint64{1}})
 	m.log.entries = []Entry{{Term: 1, Index: 1, Kind: 2, Payload: []byte{0x12, 4, 0x08, 1, 0x10, 1}}} // removes member 1
 	testsupport.Must(t, m.start())
-	testsupport.ExpectError(t, "removing the last voter: flush", m.flush(), ErrFailed)
+	testsupport.ExpectError(t, "removing the last voter: flush", m.flush(), errFailed)
 }
 
 func TestRaftLoggerSkipsDisabledLevels(t *testing.T) {

@@ -267,7 +267,7 @@ func (s *simulation) propose(m *simMember) {
 		s.proposed(m, Entry{Term: m.node.Status().Term, Index: index, Payload: slices.Clone(payload)})
 	}
 	clear(payload) // The caller may reuse its buffer.
-	if err != nil && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrBusy) && !errors.Is(err, errDisk) {
+	if err != nil && !errors.Is(err, ErrNotLeader) && !errors.Is(err, errBusy) && !errors.Is(err, errDisk) {
 		s.fatalf("member %d: %v", m.config.ID, err)
 	}
 }

@@ -34,7 +34,7 @@ func readTerms(floor, last entry.Position, term func(index uint64) (uint64, erro
 		}
 		at.Index += 1 + uint64(next)
 		if at.Index > last.Index {
-			return terms{}, fmt.Errorf("%w: the log should end in term %d, but has no entry of that term", ErrState, last.Term)
+			return terms{}, fmt.Errorf("%w: the log should end in term %d, but has no entry of that term", errState, last.Term)
 		}
 		got, err := term(at.Index)
 		if err != nil {

@@ -68,7 +68,7 @@ func TestReadingTermsPassesErrorsOn(t *testing.T) {
 	if _, err := readTerms(floor, last, func(uint64) (uint64, error) { return 0, broken }); !errors.Is(err, broken) {
 		t.Errorf("readTerms returned %v, want the error of the term function", err)
 	}
-	if _, err := readTerms(floor, last, func(uint64) (uint64, error) { return 0, nil }); !errors.Is(err, ErrState) {
+	if _, err := readTerms(floor, last, func(uint64) (uint64, error) { return 0, nil }); !errors.Is(err, errState) {
 		t.Errorf("readTerms returned %v for a log without its last term, want ErrState", err)
 	}
 }

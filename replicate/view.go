@@ -12,7 +12,7 @@ type view struct {
 	id      uint64 // this member's raft id
 	raft    *raft.RawNode
 	storage *storage
-	// err is why the Node failed. It wraps ErrFailed, and is never cleared.
+	// err is why the Node failed. It wraps errFailed, and is never cleared.
 	err error
 
 	// role, leader and hardState are the values from raft's last Ready.

@@ -27,8 +27,8 @@ func (i Idle) Percent() float64 {
 	return 100 * i.CPU.Seconds() / i.Measured.Seconds()
 }
 
-// SwitchRate returns the thread switches per second, or a negative number if unknown.
-func (i Idle) SwitchRate() float64 {
+// switchRate returns the thread switches per second, or a negative number if unknown.
+func (i Idle) switchRate() float64 {
 	if i.Measured <= 0 {
 		return -1
 	}

@@ -58,8 +58,8 @@ type Verdict struct {
 	rounds   int      // the number of rounds behind the interval
 }
 
-// Fails reports whether the verdict fails the build.
-func (v Verdict) Fails() bool { return v.Outcome == Failed || v.Outcome == NotMeasured }
+// fails reports whether the verdict fails the build.
+func (v Verdict) fails() bool { return v.Outcome == Failed || v.Outcome == NotMeasured }
 
 func (v Verdict) isOpen() bool { return v.Outcome == Undecided || v.Outcome == Likely }
 
@@ -83,7 +83,7 @@ func (c Comparison) Verdicts(before int) (verdicts []Verdict) {
 // Open names the figures for which more rounds are needed. It returns none once the build has failed.
 func (c Comparison) Open(before int) (names []string) {
 	verdicts := c.Verdicts(before)
-	if slices.ContainsFunc(verdicts, Verdict.Fails) {
+	if slices.ContainsFunc(verdicts, Verdict.fails) {
 		return nil
 	}
 	for _, v := range verdicts {

@@ -131,9 +131,9 @@ func (r Report) through() float64 {
 // CPUPerMessage returns the broker's CPU time per message, from publish to ack.
 func (r Report) CPUPerMessage() time.Duration { return perMessage(r.BrokerCPU, r.through()) }
 
-// SwitchesPerMessage returns the voluntary thread switches of all brokers per message; negative if
+// switchesPerMessage returns the voluntary thread switches of all brokers per message; negative if
 // unknown.
-func (r Report) SwitchesPerMessage() float64 {
+func (r Report) switchesPerMessage() float64 {
 	return positiveOrUnknown(eachMessage(r.Switches, r.through()))
 }
 
@@ -153,14 +153,14 @@ func (r Report) FillRate() float64 {
 	return float64(r.Confirmed) / r.Filled.Seconds()
 }
 
-// WrittenPerMessage returns the bytes that all brokers wrote per message; negative if unknown.
-func (r Report) WrittenPerMessage() float64 { return eachMessage(r.Written, r.through()) }
+// writtenPerMessage returns the bytes that all brokers wrote per message; negative if unknown.
+func (r Report) writtenPerMessage() float64 { return eachMessage(r.Written, r.through()) }
 
-// FsyncsPerMessage returns the fsyncs of all brokers per message; negative if unknown.
-func (r Report) FsyncsPerMessage() float64 { return eachMessage(r.Fsyncs, r.through()) }
+// fsyncsPerMessage returns the fsyncs of all brokers per message; negative if unknown.
+func (r Report) fsyncsPerMessage() float64 { return eachMessage(r.Fsyncs, r.through()) }
 
-// AllocationsPerMessage returns the allocations of all brokers per message; negative if unknown.
-func (r Report) AllocationsPerMessage() float64 { return eachMessage(r.Allocations, r.through()) }
+// allocationsPerMessage returns the allocations of all brokers per message; negative if unknown.
+func (r Report) allocationsPerMessage() float64 { return eachMessage(r.Allocations, r.through()) }
 
 func eachMessage(n int64, messages float64) float64 {
 	if n < 0 || messages == 0 {
@@ -196,10 +196,10 @@ func (r Report) Write(w io.Writer) error {
 	if r.PeakRSS > 0 {
 		fmt.Fprintf(&b, "  broker       %.1f µs CPU per message, %.0f%% of a core; RSS %s, peak %s\n",
 			microseconds(r.CPUPerMessage()), 100*r.BrokerCPU.Seconds()/seconds, procstat.MiB(r.RSS), procstat.MiB(r.PeakRSS))
-		fmt.Fprintf(&b, "  threads      %s switches per message\n", known("%.2f", r.SwitchesPerMessage()))
+		fmt.Fprintf(&b, "  threads      %s switches per message\n", known("%.2f", r.switchesPerMessage()))
 		fmt.Fprintf(&b, "  disk         %s bytes written per message, %s fsyncs per message\n",
-			known("%.0f", r.WrittenPerMessage()), known("%.4f", r.FsyncsPerMessage()))
-		fmt.Fprintf(&b, "  heap         %s allocations per message\n", known("%.2f", r.AllocationsPerMessage()))
+			known("%.0f", r.writtenPerMessage()), known("%.4f", r.fsyncsPerMessage()))
+		fmt.Fprintf(&b, "  heap         %s allocations per message\n", known("%.2f", r.allocationsPerMessage()))
 	}
 	if r.RestedRSS > 0 {
 		fmt.Fprintf(&b, "  at rest      RSS %s\n", procstat.MiB(r.RestedRSS))

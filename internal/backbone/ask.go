@@ -42,7 +42,7 @@ func (r refusal) Unwrap() []error { return []error{ErrRefused, r.error} }
 // Ask retries until ctx ends, because brokers may start or be upgraded later. If a broker dies
 // before it answers, Ask tries another, so a request may be processed more than once. If several
 // clusters share an external NATS and a secret, any of them may get the request, so the request should say
-// which cluster it is for. Errors wrap ErrConfig, ErrTooLarge, ErrRefused or the context's error, and give
+// which cluster it is for. Errors wrap errConfig, errTooLarge, ErrRefused or the context's error, and give
 // the reason for each address.
 func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]byte, error) {
 	c = c.withDefaults()
@@ -50,7 +50,7 @@ func Ask(ctx context.Context, c Config, addresses []string, request []byte) ([]b
 		return nil, err
 	}
 	if len(request) > c.MaxPayload {
-		return nil, ErrTooLarge
+		return nil, errTooLarge
 	}
 	if c.listensForRoutes() {
 		if err := awaitAddress(ctx, c.Listen, c.Logger); err != nil {
@@ -89,10 +89,10 @@ func AskOnce(ctx context.Context, c Config, addresses []string, request []byte) 
 
 func (c Config) validateAsking(addresses []string) error {
 	if !isToken(c.Cluster) {
-		return fmt.Errorf("%w: cluster name %q", ErrConfig, c.Cluster)
+		return fmt.Errorf("%w: cluster name %q", errConfig, c.Cluster)
 	}
 	if c.NATS == "" && len(addresses) == 0 {
-		return fmt.Errorf("%w: no broker address was given", ErrConfig)
+		return fmt.Errorf("%w: no broker address was given", errConfig)
 	}
 	c.Peers = map[string]string{}
 	for _, address := range addresses {

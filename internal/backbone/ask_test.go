@@ -262,7 +262,7 @@ func TestAskRejectsOversizedRequestsAndAnswers(t *testing.T) {
 		t.Errorf("Ask returned %v, want ErrRefused with the answer's size", err)
 	}
 	_, err := Ask(t.Context(), config, addresses, make([]byte, mebibyte+1))
-	testsupport.ExpectError(t, "a large request", err, ErrTooLarge)
+	testsupport.ExpectError(t, "a large request", err, errTooLarge)
 	_, err = Ask(t.Context(), config, nil, nil)
-	testsupport.ExpectError(t, "no addresses", err, ErrConfig)
+	testsupport.ExpectError(t, "no addresses", err, errConfig)
 }

@@ -58,7 +58,7 @@ type Backbone struct {
 // Start starts the embedded NATS server, or connects to the external ones. If the listen address has a
 // host name that does not resolve yet, Start waits until the name resolves or ctx ends.
 // Start does not wait for peers; Handler.PeerUp reports them later. Brokers may be started in any
-// order. Handlers may be called before Start has returned. An error either wraps ErrConfig, or says
+// order. Handlers may be called before Start has returned. An error either wraps errConfig, or says
 // why the server can't listen on the address.
 func Start(ctx context.Context, config Config) (*Backbone, error) {
 	config = config.withDefaults()
@@ -139,12 +139,12 @@ func (b *Backbone) Addr() string {
 }
 
 // Send sends a datagram to a peer. The datagram may get lost. Send never blocks, and copies the
-// payload. Errors: ErrUnknownPeer, ErrDown, ErrTooLarge, ErrFull (dropped because the send queue is
+// payload. Errors: errUnknownPeer, ErrDown, errTooLarge, ErrFull (dropped because the send queue is
 // full), ErrClosed.
 func (b *Backbone) Send(c Class, to string, payload []byte) error {
 	n, ok := b.other(to)
 	if !ok {
-		return ErrUnknownPeer
+		return errUnknownPeer
 	}
 	if b.epochs[n].Load() == 0 {
 		return ErrDown
@@ -171,7 +171,7 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 		return ErrClosed
 	}
 	if len(payload) > b.frameSize(headSize) {
-		return ErrTooLarge
+		return errTooLarge
 	}
 	bytes := append(appendHead(make([]byte, 0, headSize+len(payload)), b.head(kindDatagram)), payload...)
 	if !b.conns[c].w.datagram(item{subject: b.subject(c, set), to: set, bytes: bytes}) {
@@ -183,8 +183,8 @@ func (b *Backbone) sendDatagram(c Class, set uint64, payload []byte) error {
 // SendLane joins the pieces of payload into one message, and appends the message to the lanes of
 // several peers. The message is published once for all lanes that can accept it now. SendLane never
 // blocks. It copies the pieces into a pooled buffer, in O(bytes) time. A *SendError lists the peers
-// that did not get the message, each with ErrDown, ErrFull or ErrHeld. The errors ErrUnknownPeer,
-// ErrTooLarge and ErrClosed apply to all peers.
+// that did not get the message, each with ErrDown, ErrFull or ErrHeld. The errors errUnknownPeer,
+// errTooLarge and ErrClosed apply to all peers.
 func (b *Backbone) SendLane(c Class, to []string, payload ...[]byte) error {
 	if b.closing.Load() {
 		return ErrClosed
@@ -194,7 +194,7 @@ func (b *Backbone) SendLane(c Class, to []string, payload ...[]byte) error {
 	for _, name := range to {
 		n, ok := known[name]
 		if !ok || n == b.self {
-			return ErrUnknownPeer
+			return errUnknownPeer
 		}
 		if !slices.Contains(recipients, n) {
 			recipients = append(recipients, n)
@@ -205,7 +205,7 @@ func (b *Backbone) SendLane(c Class, to []string, payload ...[]byte) error {
 		total += len(piece)
 	}
 	if total > b.config.MaxMessage {
-		return ErrTooLarge
+		return errTooLarge
 	}
 	if len(recipients) == 0 {
 		return nil

@@ -35,7 +35,7 @@ func TestThreeBrokersHearOneAnother(t *testing.T) {
 	if got := b3.last("datagram", "b1"); string(got.payload) != "beat" || got.class != Beats {
 		t.Errorf("the last datagram is %+v, want the beat in class Beats", got)
 	}
-	testsupport.ExpectError(t, "Send to self", b1.b.Send(Beats, "b1", nil), ErrUnknownPeer)
+	testsupport.ExpectError(t, "Send to self", b1.b.Send(Beats, "b1", nil), errUnknownPeer)
 }
 
 func TestLaneKeepsOrderAcrossUnicastAndMulticast(t *testing.T) {
@@ -105,7 +105,7 @@ func TestMessagesOfAllSizesPassUnchanged(t *testing.T) {
 			r.mu.Unlock()
 		}
 	}
-	testsupport.ExpectError(t, "sending 257 MiB", b1.b.SendLane(Replication, []string{"b2"}, make([]byte, 257<<20)), ErrTooLarge)
+	testsupport.ExpectError(t, "sending 257 MiB", b1.b.SendLane(Replication, []string{"b2"}, make([]byte, 257<<20)), errTooLarge)
 	if n := b1.count("broken", "b2") + b1.count("broken", "b3"); *suite && n != 0 {
 		t.Errorf("%d links broke, want 0", n)
 	}
@@ -216,5 +216,5 @@ func TestCloseTwiceAndLeaveAfterClose(t *testing.T) {
 	r.b.Close()
 	r.b.Close()
 	testsupport.ExpectError(t, "Leave after Close", r.b.Leave(t.Context()), ErrClosed)
-	testsupport.ExpectError(t, "Send to self", r.b.Send(Beats, "b1", nil), ErrUnknownPeer)
+	testsupport.ExpectError(t, "Send to self", r.b.Send(Beats, "b1", nil), errUnknownPeer)
 }

@@ -126,8 +126,8 @@ const (
 	messageCost = 64 // bytes added to each message's length when it is counted against Window
 )
 
-// ErrConfig is wrapped by every error about a Config.
-var ErrConfig = errors.New("backbone: bad configuration")
+// errConfig is wrapped by every error about a Config.
+var errConfig = errors.New("backbone: bad configuration")
 
 // withDefaults replaces zero fields by their defaults.
 func (c Config) withDefaults() Config {
@@ -167,21 +167,21 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	switch _, known := c.Peers[c.Name]; {
 	case !known:
-		return fmt.Errorf("%w: %q is not among the peers", ErrConfig, c.Name)
+		return fmt.Errorf("%w: %q is not among the peers", errConfig, c.Name)
 	case len(c.Peers) > maxBrokers:
-		return fmt.Errorf("%w: there are %d brokers, but at most %d are supported", ErrConfig, len(c.Peers), maxBrokers)
+		return fmt.Errorf("%w: there are %d brokers, but at most %d are supported", errConfig, len(c.Peers), maxBrokers)
 	case !isToken(c.Cluster):
-		return fmt.Errorf("%w: cluster name %q", ErrConfig, c.Cluster)
+		return fmt.Errorf("%w: cluster name %q", errConfig, c.Cluster)
 	case c.Handler == nil:
-		return fmt.Errorf("%w: no handler", ErrConfig)
+		return fmt.Errorf("%w: no handler", errConfig)
 	case c.MaxPayload < 1024 || c.MaxPayload > maxPayload:
-		return fmt.Errorf("%w: MaxPayload %d: must be from 1024 to %d", ErrConfig, c.MaxPayload, maxPayload)
+		return fmt.Errorf("%w: MaxPayload %d: must be from 1024 to %d", errConfig, c.MaxPayload, maxPayload)
 	case c.Part < 1:
-		return fmt.Errorf("%w: Part %d: must be at least 1", ErrConfig, c.Part)
+		return fmt.Errorf("%w: Part %d: must be at least 1", errConfig, c.Part)
 	case c.MaxMessage < 1 || int64(c.MaxMessage) > 1<<32-1:
-		return fmt.Errorf("%w: MaxMessage %d: must be positive and below 4 GiB", ErrConfig, c.MaxMessage)
+		return fmt.Errorf("%w: MaxMessage %d: must be positive and below 4 GiB", errConfig, c.MaxMessage)
 	case c.Window < 1 || c.Transit < 1 || c.Silence < 0:
-		return fmt.Errorf("%w: negative Window, Transit or Silence", ErrConfig)
+		return fmt.Errorf("%w: negative Window, Transit or Silence", errConfig)
 	}
 	if err := c.validateSlots(); err != nil {
 		return err
@@ -192,7 +192,7 @@ func (c Config) validate() error {
 // validateSlots checks that every peer has a unique slot.
 func (c Config) validateSlots() error {
 	if !slices.IsSorted(c.Founders) || len(slices.Compact(slices.Clone(c.Founders))) != len(c.Founders) || len(c.Founders) > maxBrokers {
-		return fmt.Errorf("%w: founders %q: want a sorted list of at most %d distinct names", ErrConfig, c.Founders, maxBrokers)
+		return fmt.Errorf("%w: founders %q: want a sorted list of at most %d distinct names", errConfig, c.Founders, maxBrokers)
 	}
 	taken := map[uint8]string{}
 	for name := range c.Peers {
@@ -200,15 +200,15 @@ func (c Config) validateSlots() error {
 		slot, joined := c.Slots[name]
 		switch {
 		case founder && joined:
-			return fmt.Errorf("%w: %s is a founder, but also has slot %d in Slots", ErrConfig, name, slot)
+			return fmt.Errorf("%w: %s is a founder, but also has slot %d in Slots", errConfig, name, slot)
 		case founder:
 			continue
 		case !joined:
-			return fmt.Errorf("%w: %s is not a founder, and has no slot", ErrConfig, name)
+			return fmt.Errorf("%w: %s is not a founder, and has no slot", errConfig, name)
 		case int(slot) < len(c.Founders) || slot >= maxBrokers:
-			return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", ErrConfig, slot, name, len(c.Founders), maxBrokers-1)
+			return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", errConfig, slot, name, len(c.Founders), maxBrokers-1)
 		case taken[slot] != "":
-			return fmt.Errorf("%w: brokers %s and %s both have slot %d", ErrConfig, min(name, taken[slot]), max(name, taken[slot]), slot)
+			return fmt.Errorf("%w: brokers %s and %s both have slot %d", errConfig, min(name, taken[slot]), max(name, taken[slot]), slot)
 		}
 		taken[slot] = name
 	}
@@ -224,15 +224,15 @@ func (c Config) validateLinks() error {
 	}
 	for name, address := range c.Peers {
 		if _, _, err := net.SplitHostPort(address); err != nil {
-			return fmt.Errorf("%w: peer %s: %v", ErrConfig, name, err)
+			return fmt.Errorf("%w: peer %s: %v", errConfig, name, err)
 		}
 	}
 	host, _, err := net.SplitHostPort(c.Listen)
 	if err != nil {
-		return fmt.Errorf("%w: listen address: %v", ErrConfig, err)
+		return fmt.Errorf("%w: listen address: %v", errConfig, err)
 	}
 	if c.Secret == "" && c.TLS == nil && !IsLoopback(host) {
-		return fmt.Errorf("%w: routes on %s need TLS or a secret", ErrConfig, c.Listen)
+		return fmt.Errorf("%w: routes on %s need TLS or a secret", errConfig, c.Listen)
 	}
 	return nil
 }

@@ -66,11 +66,11 @@ var (
 	ErrDown = errors.New("backbone: peer is down")
 	// ErrHeld is returned for a broken lane until Reopen is called (Config.HoldBroken).
 	ErrHeld = errors.New("backbone: the connection to the other broker is broken and not reopened")
-	// ErrTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
+	// errTooLarge is returned for a message larger than Config.MaxMessage, or a datagram larger than
 	// MaxPayload.
-	ErrTooLarge = errors.New("backbone: message is too large")
-	// ErrUnknownPeer is returned for an unknown name, and for this broker's own name.
-	ErrUnknownPeer = errors.New("backbone: unknown peer")
+	errTooLarge = errors.New("backbone: message is too large")
+	// errUnknownPeer is returned for an unknown name, and for this broker's own name.
+	errUnknownPeer = errors.New("backbone: unknown peer")
 	// ErrClosed is returned after Leave or Close.
 	ErrClosed = errors.New("backbone: closed")
 )

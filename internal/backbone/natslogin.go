@@ -20,9 +20,9 @@ func (c Config) validateNATS() error {
 	case err != nil:
 		return err
 	case c.NATSCredentials != "" && c.NATSNKey != "":
-		return fmt.Errorf("%w: give --nats-creds or --nats-nkey, not both", ErrConfig)
+		return fmt.Errorf("%w: give --nats-creds or --nats-nkey, not both", errConfig)
 	case c.NATSNKey != "" && slices.ContainsFunc(urls, func(u url.URL) bool { return u.User != nil }):
-		return fmt.Errorf("%w: give --nats-nkey or a login in the NATS URL, not both", ErrConfig)
+		return fmt.Errorf("%w: give --nats-nkey or a login in the NATS URL, not both", errConfig)
 	}
 	_, err = c.natsLogin()
 	return err
@@ -34,12 +34,12 @@ func (c Config) natsLogin() ([]nats.Option, error) {
 	switch {
 	case c.NATSCredentials != "":
 		if err := checkCredentials(c.NATSCredentials); err != nil {
-			return nil, fmt.Errorf("%w: the file of --nats-creds %w", ErrConfig, err)
+			return nil, fmt.Errorf("%w: the file of --nats-creds %w", errConfig, err)
 		}
 		return []nats.Option{nats.UserCredentials(c.NATSCredentials)}, nil
 	case c.NATSNKey != "":
 		if _, err := readSeedFile(c.NATSNKey); err != nil {
-			return nil, fmt.Errorf("%w: the file of --nats-nkey %w", ErrConfig, err)
+			return nil, fmt.Errorf("%w: the file of --nats-nkey %w", errConfig, err)
 		}
 		option, err := nats.NkeyOptionFromSeed(c.NATSNKey)
 		return []nats.Option{option}, err

@@ -90,7 +90,7 @@ func TestBadFilesForNATSAreRefusedWithoutShowingThem(t *testing.T) {
 		"an NKey and a password":    {"user:password@" + at, "", fileWith(t, user.seed), "not both"},
 	} {
 		err := Config{NATS: row.url, NATSCredentials: row.creds, NATSNKey: row.nkey}.ValidateLinks()
-		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), row.want) || strings.Contains(err.Error(), user.seed[:20]) {
+		if !errors.Is(err, errConfig) || !strings.Contains(err.Error(), row.want) || strings.Contains(err.Error(), user.seed[:20]) {
 			t.Errorf("%s: got %v, want an ErrConfig that says %q, and shows no seed", name, err, row.want)
 		}
 	}

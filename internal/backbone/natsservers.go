@@ -54,7 +54,7 @@ func (c Config) natsURLs() (urls []url.URL, _ error) {
 		u, err := url.Parse(text)
 		if err != nil || u.Hostname() == "" {
 			return nil, fmt.Errorf("%w: NATS URL %d can't be read: it must look like nats://user:password@host:4222, with %%2F for a / in the password, %%40 for an @, %%23 for a #",
-				ErrConfig, i+1)
+				errConfig, i+1)
 		}
 		scheme = u.Scheme
 		webPort := map[string]string{"ws": "80", "wss": "443"}[scheme]

@@ -93,7 +93,7 @@ func pairOf(c Config, other string) uint64 {
 // AddPeer adds a broker, whose number will be the given slot. A broker that is not a founder needs a
 // free slot from len(Config.Founders) to 63; a founder that comes back needs its original slot.
 // Calling AddPeer again with the same name and slot changes the address. AddPeer does not block.
-// Errors wrap ErrConfig.
+// Errors wrap errConfig.
 func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	b.joining.Lock()
 	defer b.joining.Unlock()
@@ -102,17 +102,17 @@ func (b *Backbone) AddPeer(name string, slot uint8, address string) error {
 	before, known := r.numbers[name]
 	switch {
 	case founder && int(slot) != own:
-		return fmt.Errorf("%w: %s is a founder: its slot is %d, not %d", ErrConfig, name, own, slot)
+		return fmt.Errorf("%w: %s is a founder: its slot is %d, not %d", errConfig, name, own, slot)
 	case !founder && (int(slot) < len(b.config.Founders) || slot >= maxBrokers):
-		return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", ErrConfig, slot, name, len(b.config.Founders), maxBrokers-1)
+		return fmt.Errorf("%w: slot %d of broker %s is out of range: joined brokers use slots %d to %d", errConfig, slot, name, len(b.config.Founders), maxBrokers-1)
 	case known && before != slot:
-		return fmt.Errorf("%w: %s has slot %d, not %d", ErrConfig, name, before, slot)
+		return fmt.Errorf("%w: %s has slot %d, not %d", errConfig, name, before, slot)
 	case !known && (r.has(slot) || slot == b.self):
-		return fmt.Errorf("%w: slot %d of %s is taken by %s", ErrConfig, slot, name, r.names[slot])
+		return fmt.Errorf("%w: slot %d of %s is taken by %s", errConfig, slot, name, r.names[slot])
 	}
 	if b.config.NATS == "" {
 		if _, _, err := net.SplitHostPort(address); err != nil {
-			return fmt.Errorf("%w: peer %s: %v", ErrConfig, name, err)
+			return fmt.Errorf("%w: peer %s: %v", errConfig, name, err)
 		}
 	}
 	b.rosterNow.Store(r.with(b.config, name, slot, address))

@@ -222,7 +222,7 @@ func TestARemovedBrokerIsIgnored(t *testing.T) {
 	if n := b1.count("down", "b3"); n != 1 {
 		t.Errorf("b1 was told %d times that b3 is down, want 1", n)
 	}
-	testsupport.ExpectError(t, "sending to a removed broker", b1.b.SendLane(Transfer, []string{"b3"}, nil), ErrUnknownPeer)
+	testsupport.ExpectError(t, "sending to a removed broker", b1.b.SendLane(Transfer, []string{"b3"}, nil), errUnknownPeer)
 	if l := b1.b.conns[Transfer].out.status(2); l != (laneStatus{}) {
 		t.Errorf("the removed link's status is %+v, want the zero value", l)
 	}
@@ -354,7 +354,7 @@ func TestInvalidSlotsAreRejected(t *testing.T) {
 	} {
 		config := good
 		change(&config)
-		testsupport.ExpectError(t, what+": validate", config.withDefaults().validate(), ErrConfig)
+		testsupport.ExpectError(t, what+": validate", config.withDefaults().validate(), errConfig)
 	}
 
 	b := newBackbone(good.withDefaults())
@@ -376,7 +376,7 @@ func TestInvalidSlotsAreRejected(t *testing.T) {
 		{"a", 0, "127.0.0.1:1", true},
 	} {
 		err := b.AddPeer(row.name, row.slot, row.address)
-		if fits := err == nil; fits != row.fits || (err != nil && !errors.Is(err, ErrConfig)) {
+		if fits := err == nil; fits != row.fits || (err != nil && !errors.Is(err, errConfig)) {
 			t.Errorf("%+v: AddPeer returned %v, want nil if the slot fits and ErrConfig otherwise", row, err)
 		}
 	}

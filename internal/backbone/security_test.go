@@ -132,7 +132,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 	} {
 		config := good
 		change(&config)
-		if _, err := Start(t.Context(), config); !errors.Is(err, ErrConfig) {
+		if _, err := Start(t.Context(), config); !errors.Is(err, errConfig) {
 			t.Errorf("%s: Start returned %v, want ErrConfig", what, err)
 		} else if strings.Contains(err.Error(), "pass/") || strings.Contains(err.Error(), ":pass\"") {
 			t.Errorf("%s: the error reveals the password: %v", what, err)
@@ -140,7 +140,7 @@ func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
 	}
 	config := good
 	config.Listen = listener.Addr().String()
-	if _, err := Start(t.Context(), config); err == nil || errors.Is(err, ErrConfig) {
+	if _, err := Start(t.Context(), config); err == nil || errors.Is(err, errConfig) {
 		t.Errorf("an address in use: Start returned %v, want a listen error", err)
 	}
 }

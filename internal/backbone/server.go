@@ -112,11 +112,11 @@ func (e *embedded) start(c Config, secure *tls.Config, logger *serverLogger) (er
 func serverOptions(c Config) (*server.Options, error) {
 	host, portText, err := net.SplitHostPort(c.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("%w: listen address: %v", ErrConfig, err)
+		return nil, fmt.Errorf("%w: listen address: %v", errConfig, err)
 	}
 	port, err := strconv.Atoi(portText)
 	if err != nil {
-		return nil, fmt.Errorf("%w: listen port: %v", ErrConfig, err)
+		return nil, fmt.Errorf("%w: listen port: %v", errConfig, err)
 	}
 	if port == 0 {
 		port = server.RANDOM_PORT

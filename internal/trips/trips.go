@@ -22,8 +22,8 @@ const (
 	bulkWindows = 5
 )
 
-// Step is something that a client waits for.
-type Step struct {
+// step is something that a client waits for.
+type step struct {
 	Name string
 	// Messages is 0 unless the step's figure is the number of messages in a round trip.
 	Messages int
@@ -32,7 +32,7 @@ type Step struct {
 }
 
 // Steps lists all steps.
-var Steps = []Step{
+var Steps = []step{
 	{Name: "confirm by name", do: func(c *client) error { return c.publish("", Queue, 1) }},
 	{Name: "confirm through an exchange", do: func(c *client) error { return c.publish(exchange, Queue, 1) }},
 	{Name: "confirm of an idempotent producer", prepare: (*client).number, do: func(c *client) error { return c.publish(exchange, Queue, 1) }},
@@ -58,7 +58,7 @@ func Prepare(connection *amqp091.Connection) error {
 }
 
 // Time repeats the step on a new channel, and returns the median time.
-func (s Step) Time(connection *amqp091.Connection, repeats int) (time.Duration, error) {
+func (s step) Time(connection *amqp091.Connection, repeats int) (time.Duration, error) {
 	channel, err := connection.Channel()
 	if err != nil {
 		return 0, err

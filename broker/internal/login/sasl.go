@@ -16,8 +16,8 @@ import (
 var (
 	// ErrNotOffered is wrapped by SASL.Credentials if the client has chosen a mechanism outside the offer.
 	ErrNotOffered = errors.New("not among those offered to this client")
-	// ErrMalformed is wrapped by SASL.Credentials if the response does not name one user with a password.
-	ErrMalformed = errors.New("malformed credentials")
+	// errMalformed is wrapped by SASL.Credentials if the response does not name one user with a password.
+	errMalformed = errors.New("malformed credentials")
 )
 
 // SASL turns one client's SASL response into credentials, for every protocol that has SASL. It checks no
@@ -72,7 +72,7 @@ func (s SASL) Credentials(mechanism string, response []byte) (Credentials, error
 		given.User, given.Password, given.IsImplicit = s.Anonymous.User, s.Anonymous.Password, true
 	}
 	if !wellFormed {
-		return Credentials{}, fmt.Errorf("%s: %w", mechanism, ErrMalformed)
+		return Credentials{}, fmt.Errorf("%s: %w", mechanism, errMalformed)
 	}
 	return given, nil
 }

@@ -65,7 +65,7 @@ func TestSASLCredentials(t *testing.T) {
 		"AMQPLAIN": {"", string(table), "\x05LOGINS\x00\x00\x00\x01u", "\x05LOGINI\x00\x00\x00\x01\x08PASSWORDS\x00\x00\x00\x01p"},
 	} {
 		for _, response := range responses {
-			if got, err := s.Credentials(mechanism, []byte(response)); !errors.Is(err, ErrMalformed) || got != (Credentials{}) {
+			if got, err := s.Credentials(mechanism, []byte(response)); !errors.Is(err, errMalformed) || got != (Credentials{}) {
 				t.Errorf("%s %q: got %+v and %v, want no credentials and ErrMalformed", mechanism, response, got, err)
 			}
 		}

@@ -119,7 +119,7 @@ func (ch *Channel) runWithin(ctx context.Context, bound boundContext, f func(con
 	done := ch.begin()
 	go func() {
 		defer done()
-		ctx, cancel := bound(ch.conn.AsAuthor(ctx)) // A change of the topology records the client as its author.
+		ctx, cancel := bound(ch.conn.asAuthor(ctx)) // A change of the topology records the client as its author.
 		defer cancel()
 		if err := f(ctx); err != nil {
 			// After a timeout, tell the client the context's cause, which says more than the context's error.

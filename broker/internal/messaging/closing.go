@@ -105,7 +105,7 @@ func (c *Connection) Release() {
 		case <-ctx.Done():
 			c.log.Warn("unacked messages will be requeued later", "err", context.Cause(ctx))
 		}
-		c.exclusive.deleteAll(c.AsAuthor(ctx), c.service.metadata, &c.clientInfo)
+		c.exclusive.deleteAll(c.asAuthor(ctx), c.service.metadata, &c.clientInfo)
 	})
 }
 

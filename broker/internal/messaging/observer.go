@@ -64,9 +64,9 @@ func (r requester) Author() journal.Author {
 	return journal.Author{User: c.user, Address: remote.String(), Via: c.protocolName()}
 }
 
-// AsAuthor returns a context whose changes of the topology have the client as their author. A request of the HTTP
+// asAuthor returns a context whose changes of the topology have the client as their author. A request of the HTTP
 // API keeps the author that its context has already. Safe from any goroutine.
-func (c *Connection) AsAuthor(ctx context.Context) context.Context {
+func (c *Connection) asAuthor(ctx context.Context) context.Context {
 	if c.inProcess && journal.RequesterOf(ctx) != nil {
 		return ctx
 	}

@@ -70,7 +70,7 @@ func TestCandidatesKeepTheHostAndTLS(t *testing.T) {
 		{"http://h:15673", AMQP, nil, "[amqp://h:5673]"},
 		{"amqp://h:7000", HTTP, nil, "[]"},
 	} {
-		if got := fmt.Sprint(parsed(t, c.from).candidates(c.want, c.ports, &NotFoundError{})); got != c.list {
+		if got := fmt.Sprint(parsed(t, c.from).candidates(c.want, c.ports, &notFoundError{})); got != c.list {
 			t.Errorf("%s with %v: got %s, want %s", c.from, c.ports, got, c.list)
 		}
 	}

@@ -54,7 +54,7 @@ func variable(name string) setting {
 // choiceOf parses two settings. If only one is set, it serves both protocols.
 func choiceOf(urls, apis setting) (c Choice, err error) {
 	if urls.isSet {
-		if c.AMQP, err = ParseList(urls.name, urls.value); err != nil {
+		if c.AMQP, err = parseList(urls.name, urls.value); err != nil {
 			return Choice{}, err
 		}
 	}
@@ -104,7 +104,7 @@ func VhostOfURL(typedURL string) (string, error) {
 	if urls.value == "" {
 		return "", nil
 	}
-	l, err := ParseList(urls.name, urls.value)
+	l, err := parseList(urls.name, urls.value)
 	if err != nil {
 		return "", err
 	}

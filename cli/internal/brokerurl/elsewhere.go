@@ -18,7 +18,7 @@ func LeadsElsewhere(ctx context.Context, variable, localAPI string) bool {
 	if value == "" {
 		return false
 	}
-	parse := ParseList
+	parse := parseList
 	if variable == APIVariable {
 		parse = ParseAPIs
 	}

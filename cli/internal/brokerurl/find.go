@@ -19,8 +19,8 @@ const greetTime = 3 * time.Second
 // conventionOffset is the distance from the AMQP port to the HTTP port in RabbitMQ's convention.
 const conventionOffset = 10000
 
-// NotFoundError is returned when the wanted listener of a broker can't be found.
-type NotFoundError struct {
+// notFoundError is returned when the wanted listener of a broker can't be found.
+type notFoundError struct {
 	From  Address
 	Want  Protocol
 	Tried []string // each step, and how it ended
@@ -32,7 +32,7 @@ type NotFoundError struct {
 	Plain *Address
 }
 
-func (e *NotFoundError) Error() string {
+func (e *notFoundError) Error() string {
 	what := "the HTTP API"
 	if e.Want == AMQP {
 		what = "the AMQP port"
@@ -40,7 +40,7 @@ func (e *NotFoundError) Error() string {
 	return fmt.Sprintf("cannot find %s of %s: %s", what, e.From.HostPort(), strings.Join(e.Tried, "; "))
 }
 
-func (e *NotFoundError) note(at Address, err error) {
+func (e *notFoundError) note(at Address, err error) {
 	var failed *net.OpError
 	e.Silent = errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.Canceled)
 	switch {
@@ -54,7 +54,7 @@ func (e *NotFoundError) note(at Address, err error) {
 
 // find returns the listener for a protocol of the broker at an address.
 func find(ctx context.Context, a Address, want Protocol) (Address, error) {
-	failure := &NotFoundError{From: a, Want: want}
+	failure := &notFoundError{From: a, Want: want}
 	if a.Protocol == "" {
 		is, err := within(ctx, a.identify)
 		if err != nil {
@@ -124,7 +124,7 @@ func (a Address) byConvention(want Protocol) []Address {
 
 // candidates returns the listeners to try, given the ports that the broker has told. It notes in
 // failure why there are no others.
-func (a Address) candidates(want Protocol, ports map[string]int, failure *NotFoundError) (list []Address) {
+func (a Address) candidates(want Protocol, ports map[string]int, failure *notFoundError) (list []Address) {
 	if len(ports) == 0 {
 		failure.Tried = append(failure.Tried, "the broker does not tell its ports")
 		return a.byConvention(want)
@@ -172,7 +172,7 @@ func (a Address) listedPorts(ctx context.Context) (map[string]int, error) {
 
 // firstOf returns the first candidate that answers. If the cluster's id is known, the candidate must
 // tell the same id.
-func firstOf(ctx context.Context, candidates []Address, cluster string, failure *NotFoundError) (Address, error) {
+func firstOf(ctx context.Context, candidates []Address, cluster string, failure *notFoundError) (Address, error) {
 	for _, a := range candidates {
 		g, err := within(ctx, a.greet)
 		if err == nil && cluster != "" && g.Cluster != cluster {

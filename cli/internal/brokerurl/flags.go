@@ -51,7 +51,7 @@ func Of(c *cli.Context) (*List, error) {
 	}
 	for _, flag := range []string{"url", "api"} {
 		if cmdline.IsTyped(c, flag) && c.String(flag) == "" { // A script's unset variable must not select another broker.
-			return ParseList("--"+flag, "")
+			return parseList("--"+flag, "")
 		}
 	}
 	if flag := vhostFlag(c); flag != nil && (flag.Value != "" || ProtocolOf(c.Command) == AMQP || coversAllVhosts(c)) {

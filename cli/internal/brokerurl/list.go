@@ -36,8 +36,8 @@ type listenerKey struct {
 // split returns the parts of a list. It allows a comma at the end, which a script's loop may leave.
 func split(text string) []string { return strings.Split(strings.TrimRight(text, ", "), ",") }
 
-// ParseList reads a comma-separated list of addresses. See Parse.
-func ParseList(source, text string) (*List, error) {
+// parseList reads a comma-separated list of addresses. See Parse.
+func parseList(source, text string) (*List, error) {
 	l := &List{Source: source}
 	for _, part := range split(text) {
 		a, err := Parse(part)
@@ -52,10 +52,10 @@ func ParseList(source, text string) (*List, error) {
 	return l, nil
 }
 
-// ParseAPIs is like ParseList, but passes HTTP URLs on unchanged. So their path is a prefix of the
+// ParseAPIs is like parseList, but passes HTTP URLs on unchanged. So their path is a prefix of the
 // API's paths. The list names no vhost.
 func ParseAPIs(source, text string) (*List, error) {
-	l, err := ParseList(source, text)
+	l, err := parseList(source, text)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (l *List) Find(ctx context.Context, want Protocol) ([]string, error) {
 		return nil, context.Canceled
 	}
 	failure := &exit.Error{Code: exit.Connect, Err: errors.Join(errs...), Hint: findHint(errs)}
-	var first *NotFoundError
+	var first *notFoundError
 	if errors.As(errs[0], &first) && first.Silent && want == HTTP { // A request to that API would time out too.
 		failure.Code = exit.Timeout
 	}
@@ -114,7 +114,7 @@ func (l *List) Find(ctx context.Context, want Protocol) ([]string, error) {
 
 // findHint says what to do about searches that have failed.
 func findHint(errs []error) string {
-	var telling *NotFoundError
+	var telling *notFoundError
 	for _, err := range errs {
 		if telling == nil || !telling.Reached {
 			errors.As(err, &telling)

@@ -26,8 +26,8 @@ const (
 	maxAnswer = 4096
 )
 
-// ErrNotTheBroker is returned when another program listens at the broker's address.
-var ErrNotTheBroker = errors.New("the program that listens there is not the broker of this data directory")
+// errNotTheBroker is returned when another program listens at the broker's address.
+var errNotTheBroker = errors.New("the program that listens there is not the broker of this data directory")
 
 // proof returns the HMAC of a challenge. The HMAC also covers the client's address, so that a program
 // between client and broker can't relay the proof.
@@ -81,7 +81,7 @@ func (a *Access) challenge(conn net.Conn) error {
 	}
 	defer func() { _ = answer.Body.Close() }()
 	if !hmac.Equal([]byte(answer.Header.Get(proofHeader)), []byte(a.proof(conn.LocalAddr().String(), challenge))) {
-		return ErrNotTheBroker
+		return errNotTheBroker
 	}
 	return nil
 }

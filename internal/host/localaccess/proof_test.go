@@ -21,9 +21,9 @@ func TestOnlyTheBrokerCanProveItself(t *testing.T) {
 	}{
 		{"the broker", access.Key, access.Prove, nil},
 		{"a broker of release 0.2.0", "", http.NotFound, nil},
-		{"another broker", access.Key, New("b1", nil).Prove, ErrNotTheBroker},
-		{"another program", access.Key, http.NotFound, ErrNotTheBroker},
-		{"a relay to the broker", access.Key, relay.ServeHTTP, ErrNotTheBroker},
+		{"another broker", access.Key, New("b1", nil).Prove, errNotTheBroker},
+		{"another program", access.Key, http.NotFound, errNotTheBroker},
+		{"a relay to the broker", access.Key, relay.ServeHTTP, errNotTheBroker},
 	} {
 		server := httptest.NewServer(c.listener)
 		read := Access{API: server.URL, Key: c.key}

@@ -120,7 +120,7 @@ func TestCorruptionIsDetectedAtEveryOffset(t *testing.T) {
 		for _, flip := range []byte{1, 0x80, 0xff} {
 			bad := bytes.Clone(good)
 			bad[i] ^= flip
-			check(fmt.Sprintf("byte %d XORed with %x", i, flip), bad, ErrDamaged, ErrNoBackup, ErrNewer)
+			check(fmt.Sprintf("byte %d XORed with %x", i, flip), bad, ErrDamaged, ErrNoBackup, errNewer)
 		}
 		check(fmt.Sprintf("the first %d bytes", i), good[:i], ErrCut, ErrNoBackup)
 	}

@@ -29,7 +29,7 @@ type Reader struct {
 
 // NewReader reads a backup up to its first message.
 //
-// Errors: ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
+// Errors: ErrNoBackup, errNewer, ErrDamaged, ErrCut, ErrBroken, or an error from r.
 func NewReader(r io.Reader) (*Reader, error) {
 	b := &Reader{sections: sectionReader{r: r}, MQTTState: make(map[string]MQTTState)}
 	if err := b.sections.begin(); err != nil {
@@ -138,7 +138,7 @@ func (r *Reader) end(payload []byte) error {
 
 // IsFault reports whether err means that the input is not a complete, readable backup.
 func IsFault(err error) bool {
-	for _, fault := range []error{ErrNoBackup, ErrNewer, ErrDamaged, ErrCut, ErrBroken} {
+	for _, fault := range []error{ErrNoBackup, errNewer, ErrDamaged, ErrCut, ErrBroken} {
 		if errors.Is(err, fault) {
 			return true
 		}

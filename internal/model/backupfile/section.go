@@ -46,8 +46,8 @@ const (
 var (
 	// ErrNoBackup is returned when the input does not begin like a backup.
 	ErrNoBackup = errors.New("this is not a MirrorMQ backup")
-	// ErrNewer is returned for an unknown format version.
-	ErrNewer = errors.New("the backup was made by a later release")
+	// errNewer is returned for an unknown format version.
+	errNewer = errors.New("the backup was made by a later release")
 	// ErrDamaged is returned for a corrupt backup.
 	ErrDamaged = errors.New("the backup is damaged")
 	// ErrCut is returned for a truncated backup.
@@ -113,7 +113,7 @@ func (r *sectionReader) begin() error {
 		return ErrNoBackup
 	}
 	if version := head[len(backupMagic)]; version > backupVersion {
-		return fmt.Errorf("%w: it has version %d, and this release reads only up to version %d", ErrNewer, version, backupVersion)
+		return fmt.Errorf("%w: it has version %d, and this release reads only up to version %d", errNewer, version, backupVersion)
 	}
 	r.sum = crc32.Checksum(head, castagnoli)
 	return r.cut(err)

@@ -71,7 +71,7 @@ func (c *Content) Append(dst []byte) []byte {
 
 // Field returns the properties with their hidden parts, as the encoding has them.
 func (c *Content) Field() []byte {
-	return withInherited(WithBCC(WithSections(c.Properties, c.Sections), c.BCC), c.IsInherited)
+	return withInherited(WithBCC(withSections(c.Properties, c.Sections), c.BCC), c.IsInherited)
 }
 
 // ParseContent decodes b without copying: the result aliases b.

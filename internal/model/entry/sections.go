@@ -3,21 +3,21 @@ package entry
 // sectionsMark is like bccMark, for a Content that has Sections.
 const sectionsMark = "\x00\x03"
 
-// WithSections encodes properties and Content.Sections. Call it before WithBCC. If there are no sections,
+// withSections encodes properties and Content.Sections. Call it before WithBCC. If there are no sections,
 // it returns the properties unchanged.
-func WithSections(properties, sections []byte) []byte {
+func withSections(properties, sections []byte) []byte {
 	if len(sections) == 0 {
 		return properties
 	}
 	return AppendWithSections(nil, properties, sections)
 }
 
-// AppendWithSections is like WithSections. REQUIRES: there are sections.
+// AppendWithSections is like withSections. REQUIRES: there are sections.
 func AppendWithSections(dst, properties, sections []byte) []byte {
 	return append(appendBytes(append(dst, sectionsMark...), sections), properties...)
 }
 
-// cutSections is the reverse of WithSections. Its results are nil if the argument is malformed.
+// cutSections is the reverse of withSections. Its results are nil if the argument is malformed.
 func cutSections(field []byte) (properties, sections []byte) {
 	if len(field) < len(sectionsMark) || string(field[:len(sectionsMark)]) != sectionsMark {
 		return field, nil

@@ -18,8 +18,8 @@ import (
 // the payload's directory.
 const (
 	thinMagic = "\xffTHN" // A batch begins with its version, which is 1.
-	// ThinRow is what a thin payload adds to each message, in bytes.
-	ThinRow = 8
+	// thinRow is what a thin payload adds to each message, in bytes.
+	thinRow = 8
 )
 
 // ErrNotFound is returned for an entry that is gone, and for a message that a thin payload has dropped.
@@ -66,7 +66,7 @@ func DirectoryOf(payload []byte) (d Directory, err error) {
 	if len(rest) < headSize+4 {
 		return d, fmt.Errorf("%w: a thin entry ends in its head", ErrContent)
 	}
-	size := uint64(binary.LittleEndian.Uint32(rest[headSize:])) * ThinRow
+	size := uint64(binary.LittleEndian.Uint32(rest[headSize:])) * thinRow
 	rows := rest[headSize+4:]
 	if size > uint64(len(rows)) {
 		return d, fmt.Errorf("%w: a thin entry ends in its directory", ErrContent)
@@ -79,8 +79,8 @@ func (d Directory) Clone() Directory { return Directory{bytes.Clone(d.Head), byt
 
 // Find returns where a message begins in the thin payload. The error wraps ErrNotFound or ErrContent. O(log messages).
 func (d Directory) Find(r Ref) (start uint64, err error) {
-	field := func(row, at int) uint32 { return binary.LittleEndian.Uint32(d.rows[row*ThinRow+at:]) }
-	row, found := sort.Find(len(d.rows)/ThinRow, func(row int) int { return cmp.Compare(r.Offset, field(row, 0)) })
+	field := func(row, at int) uint32 { return binary.LittleEndian.Uint32(d.rows[row*thinRow+at:]) }
+	row, found := sort.Find(len(d.rows)/thinRow, func(row int) int { return cmp.Compare(r.Offset, field(row, 0)) })
 	if !found {
 		return 0, fmt.Errorf("%w: entry %d has dropped its message at %d", ErrNotFound, r.Index, r.Offset)
 	}

@@ -9,7 +9,7 @@ import (
 // These are the errors of State.Assign.
 var (
 	ErrOutdated = errors.New("linkstate: the assignment has changed meanwhile")
-	ErrMissing  = errors.New("linkstate: no assignment to delete")
+	errMissing  = errors.New("linkstate: no assignment to delete")
 )
 
 // State owns the assignments of links, and the list of brokers that take no links.
@@ -48,7 +48,7 @@ func (s *State) Assign(id LinkID, replaces uint64, next Assignment) error {
 	case next.Broker != "":
 		s.assigned[id] = next
 	case !there:
-		return ErrMissing
+		return errMissing
 	default:
 		delete(s.assigned, id)
 	}

@@ -57,7 +57,7 @@ func (d *driver) clientOp(r *rand.Rand) []byte {
 	switch r.IntN(16) {
 	case 0, 1, 2:
 		e := Exchange{Vhost: "/", Name: exchange, Kind: anyOf(r, ExchangeKinds()...), AutoDelete: r.IntN(3) == 0}
-		e.Arguments = amqp.Table{DelayedTypeArgument: "topic", "alternate-exchange": anyOf(r, "", "x1", "x2", "amq.topic")}
+		e.Arguments = amqp.Table{delayedTypeArgument: "topic", "alternate-exchange": anyOf(r, "", "x1", "x2", "amq.topic")}
 		return d.must(AppendDeclareExchange(nil, &e))
 	case 3, 4, 5:
 		q := anyOf(r, &Queue{Group: 1}, &Queue{Group: entry.Volatile, Exclusive: true, Owner: "c", Broker: "b", Boot: 1})
@@ -94,7 +94,7 @@ func (d *driver) operatorOp(r *rand.Rand) []byte {
 	var relocate []byte
 	if queues := d.state.Registry().All(); len(queues) > 0 {
 		q := anyOf(r, queues...)
-		relocate = AppendRelocateQueue(nil, q.ID, q.Home(), Home{Group: anyOf[entry.GroupID](r, 1, 2), Next: anyOf[entry.GroupID](r, 0, 3)})
+		relocate = appendRelocateQueue(nil, q.ID, q.Home(), Home{Group: anyOf[entry.GroupID](r, 1, 2), Next: anyOf[entry.GroupID](r, 0, 3)})
 	}
 	put := d.must(AppendPutPolicy(nil, &policy))
 	return anyOf(r, admitU(), admitU(), admitU(), admitU(), relocate, relocate, put, put, AppendDeletePolicy(nil, "/", "p", false),

@@ -97,7 +97,7 @@ func TestAKeyKeepsItsQueueForever(t *testing.T) {
 				}
 			}
 			check("at first")
-			d.do(AppendRelocateQueue(nil, d.state.Queue("/", "a").ID, Home{Group: 1}, Home{Group: 2}))
+			d.do(appendRelocateQueue(nil, d.state.Queue("/", "a").ID, Home{Group: 1}, Home{Group: 2}))
 			check("after a relocation")
 			d.restart()
 			check("after a restart")

@@ -12,9 +12,9 @@ import (
 // batchVersion is the first byte of every batch.
 const batchVersion = 1
 
-// ErrMalformed is returned for an invalid batch or checkpoint. Only brokers create batches, so this
+// errMalformed is returned for an invalid batch or checkpoint. Only brokers create batches, so this
 // error indicates a bug, or data from a different version.
-var ErrMalformed = errors.New("topology: malformed")
+var errMalformed = errors.New("topology: malformed")
 
 // AppendBatch appends the header of a batch; the caller then appends the submissions. The timestamp
 // is the leader's clock in nanoseconds since 1970 UTC.

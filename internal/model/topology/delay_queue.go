@@ -49,7 +49,7 @@ func delayQueueName(e *Exchange) string {
 // delayingExchange returns nil unless the exchange may have a delay queue.
 func delayingExchange(s *State, vhost, name string) *exchange {
 	v := s.vhosts[vhost]
-	if v == nil || s.formatLevel < DelayQueueLevel {
+	if v == nil || s.formatLevel < delayQueueLevel {
 		return nil
 	}
 	if x := v.exchanges[name]; x != nil && x.delayQueue != "" {

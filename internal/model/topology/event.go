@@ -16,9 +16,9 @@ const EventExchange = "amq.rabbitmq.event"
 // tests for the others, so they have no constants.
 const (
 	QueueCreated    = "queue.created"
-	QueueDeleted    = "queue.deleted"
+	queueDeleted    = "queue.deleted"
 	ExchangeCreated = "exchange.created"
-	ExchangeDeleted = "exchange.deleted"
+	exchangeDeleted = "exchange.deleted"
 	VhostCreated    = "vhost.created"
 	VhostDeleted    = "vhost.deleted"
 )
@@ -75,7 +75,7 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 	}
 	switch {
 	case !sub.hasAuthor(): // The journal gets nothing.
-	case deletesVhost && s.formatLevel >= ObservationLevel: // One entry stands for all events.
+	case deletesVhost && s.formatLevel >= observationLevel: // One entry stands for all events.
 		r.Journaled = s.recorder.record(&Event{VhostDeleted, gone.name, gone.name, contents, sub.author}, s.now, fx)
 	default:
 		if s.recorder.recordEach(events, s.now, fx) {
@@ -90,11 +90,11 @@ func (s *State) carryOutObserved(o op, sub *submission, fx *Effects) OpResult {
 // and don't count.
 func deletionEvents(queues []*Queue, exchanges []*Exchange) (events []Event, counts vhostContents) {
 	for _, q := range queues {
-		events = append(events, queueEvent(QueueDeleted, q)...)
+		events = append(events, queueEvent(queueDeleted, q)...)
 	}
 	counts = vhostContents{queues: len(events), exchanges: len(exchanges)}
 	for _, x := range exchanges {
-		events = append(events, Event{Kind: ExchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
+		events = append(events, Event{Kind: exchangeDeleted, Vhost: x.Vhost, Name: x.Name, Object: x})
 	}
 	return events, counts
 }

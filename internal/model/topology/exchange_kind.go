@@ -16,15 +16,15 @@ const (
 	RandomKind         = "x-random"
 	LocalRandomKind    = "x-local-random"
 	RecentHistoryKind  = "x-recent-history"
-	// An exchange of DelayedKind routes at once, like the type that its DelayedTypeArgument names. The queues then
+	// An exchange of DelayedKind routes at once, like the type that its delayedTypeArgument names. The queues then
 	// delay the messages: see delay_queue.go.
 	DelayedKind = "x-delayed-message"
 	// An exchange of DeduplicationKind routes as a fanout exchange. The queues drop the duplicates.
 	DeduplicationKind = "x-message-deduplication"
 )
 
-// DelayedTypeArgument names the type as which an exchange of DelayedKind behaves.
-const DelayedTypeArgument = "x-delayed-type"
+// delayedTypeArgument names the type as which an exchange of DelayedKind behaves.
+const delayedTypeArgument = "x-delayed-type"
 
 // kind is the way in which an exchange routes.
 type kind uint8
@@ -55,7 +55,7 @@ func (e *Exchange) EffectiveKind() string {
 	if e.Kind != DelayedKind {
 		return e.Kind
 	}
-	name, _ := e.Arguments[DelayedTypeArgument].(string)
+	name, _ := e.Arguments[delayedTypeArgument].(string)
 	return name
 }
 

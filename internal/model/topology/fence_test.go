@@ -73,7 +73,7 @@ func TestAFenceSeesEachChangeOfAVhostsQueuesOnDisk(t *testing.T) {
 		}, Fenced},
 		{"a move", func() {
 			held := Home{Group: 1, Next: 2}
-			d.do(AppendRelocateQueue(AppendRelocateQueue(nil, q.ID, q.Home(), held), q.ID, held, Home{Group: 2, Former: 1}))
+			d.do(appendRelocateQueue(appendRelocateQueue(nil, q.ID, q.Home(), held), q.ID, held, Home{Group: 2, Former: 1}))
 		}, Fenced},
 	} {
 		_, unchanged := d.state.QueuesOnDisk("/")

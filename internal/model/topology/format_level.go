@@ -29,9 +29,9 @@ const LowestLevel = 7
 // index of the log entry that began the relocation by holding the queue's publishes: see Home.
 const HoldEpochLevel = 5
 
-// ObservationLevel is the format level from which the journal, the history of changes, has only one entry for a
+// observationLevel is the format level from which the journal, the history of changes, has only one entry for a
 // deleted vhost, and none for the vhost's queues and exchanges.
-const ObservationLevel = 6
+const observationLevel = 6
 
 // TermHistoryLevel is the format level from which a queue group's checkpoint holds the history of terms.
 const TermHistoryLevel = 6
@@ -73,11 +73,11 @@ const SetAsideLevel = 8
 // KeepLevel is the format level from which the log says which dead messages are kept: see queue.AppendKeep.
 const KeepLevel = 8
 
-// RetainedDotsLevel is the format level from which the retained messages of the topics a.b and a/b are two.
-const RetainedDotsLevel = 8
+// retainedDotsLevel is the format level from which the retained messages of the topics a.b and a/b are two.
+const retainedDotsLevel = 8
 
-// DelayQueueLevel is the format level from which an exchange may have a delay queue.
-const DelayQueueLevel = 8
+// delayQueueLevel is the format level from which an exchange may have a delay queue.
+const delayQueueLevel = 8
 
 // OwedRetainedLevel is the format level from which an MQTT subscription notes that it owes retained messages.
 const OwedRetainedLevel = 8
@@ -108,7 +108,7 @@ func (o raiseFormatLevel) apply(s *State, fx *Effects) OpResult {
 	if o.level <= s.formatLevel {
 		return OpResult{Code: Exists}
 	}
-	if s.formatLevel < RetainedDotsLevel && o.level >= RetainedDotsLevel {
+	if s.formatLevel < retainedDotsLevel && o.level >= retainedDotsLevel {
 		s.mqtt.keepRetainedDots()
 	}
 	s.formatLevel = o.level

@@ -77,7 +77,7 @@ func FuzzApply(f *testing.F) {
 		testsupport.Must(t, d.state.Checkpoint(&before))
 		var fx Effects
 		if err := d.state.Apply(10, payload, &fx); err != nil {
-			if !errors.Is(err, ErrMalformed) {
+			if !errors.Is(err, errMalformed) {
 				t.Fatalf("Apply returned %v, want nil or ErrMalformed", err)
 			}
 			if err := d.state.Checkpoint(&after); err != nil || !bytes.Equal(before.Bytes(), after.Bytes()) {
@@ -100,7 +100,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := Restore(bytes.NewReader(b))
 		if err != nil {
-			if !errors.Is(err, ErrMalformed) {
+			if !errors.Is(err, errMalformed) {
 				t.Fatalf("Restore returned %v, want nil or ErrMalformed", err)
 			}
 			return
@@ -163,10 +163,10 @@ func TestCorruptLengthsCauseNoLargeAllocations(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	for i, b := range inputs {
 		if i < 3 {
-			if err := New().Apply(1, b, new(Effects)); !errors.Is(err, ErrMalformed) {
+			if err := New().Apply(1, b, new(Effects)); !errors.Is(err, errMalformed) {
 				t.Errorf("Apply of input %d: %v, want ErrMalformed", i, err)
 			}
-		} else if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, ErrMalformed) {
+		} else if _, err := Restore(bytes.NewReader(b)); !errors.Is(err, errMalformed) {
 			t.Errorf("Restore of input %d: %v, want ErrMalformed", i, err)
 		}
 	}

@@ -158,9 +158,9 @@ func parseHome(r *varint.Reader) Home {
 	}
 }
 
-// AppendRelocateQueue changes a queue's Home with a compare-and-swap. It can't tell two holds apart, so
+// appendRelocateQueue changes a queue's Home with a compare-and-swap. It can't tell two holds apart, so
 // AppendRelocationStep replaces it from HoldEpochLevel on.
-func AppendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
+func appendRelocateQueue(dst []byte, id entry.QueueID, from, to Home) []byte {
 	return appendHomes(append(dst, byte(opRelocateQueue)), id, from, to)
 }
 
@@ -186,7 +186,7 @@ func (q *Queue) checkpointHome(w *checkpointWriter) {
 	// The checkpoint has just declared the queue, as settled in q.Group. One step from there restores Next and
 	// Former.
 	if at := q.Home(); !at.IsSettled() {
-		w.record(AppendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
+		w.record(appendRelocateQueue(w.op, q.ID, settledIn(q.Group), at))
 	}
 	if q.Arrival != 0 {
 		b := binary.LittleEndian.AppendUint64(append(w.op, byte(opArrival)), uint64(q.ID))
@@ -206,7 +206,7 @@ func (q *Queue) checkpointHome(w *checkpointWriter) {
 func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 	q := s.registry.byID[entry.QueueID(r.Uint64())]
 	if q == nil {
-		return fmt.Errorf("%w: relocation of an unknown queue", ErrMalformed)
+		return fmt.Errorf("%w: relocation of an unknown queue", errMalformed)
 	}
 	switch kind {
 	case opArrival:
@@ -225,5 +225,5 @@ func (s *State) restoreHome(kind opCode, r *varint.Reader, fx *Effects) error {
 			r.Fail("groups of a queue")
 		}
 	}
-	return r.Done(ErrMalformed)
+	return r.Done(errMalformed)
 }

@@ -14,7 +14,7 @@ func TestTheStepsOfAReplacedHoldAreRefused(t *testing.T) {
 	d.restart()
 	for _, to := range []Home{there, here, held} {
 		d.expectCode(AppendRelocationStep(nil, q.ID, first, held, to), Missing)
-		d.expectCode(AppendRelocateQueue(nil, q.ID, held, to), Missing)
+		d.expectCode(appendRelocateQueue(nil, q.ID, held, to), Missing)
 	}
 	d.expectCode(AppendRelocationStep(nil, q.ID, second, held, there), OK)
 	d.restart()
@@ -28,10 +28,10 @@ func TestAHoldFromBeforeEpochsCanOnlyBeReleased(t *testing.T) {
 	d := newDriver(t)
 	q := d.queue("q")
 	here, held := q.Home(), Home{Group: q.Group, Next: 2}
-	d.expectCode(AppendRelocateQueue(nil, q.ID, here, held), OK)
+	d.expectCode(appendRelocateQueue(nil, q.ID, here, held), OK)
 	d.do(AppendRaiseFormatLevel(nil, HoldEpochLevel))
 	d.restart()
-	d.expectCode(AppendRelocateQueue(nil, q.ID, held, Home{Group: 2, Former: q.Group}), Missing)
-	d.expectCode(AppendRelocateQueue(nil, q.ID, held, here), OK)
-	d.expectCode(AppendRelocateQueue(nil, q.ID, here, held), Missing)
+	d.expectCode(appendRelocateQueue(nil, q.ID, held, Home{Group: 2, Former: q.Group}), Missing)
+	d.expectCode(appendRelocateQueue(nil, q.ID, held, here), OK)
+	d.expectCode(appendRelocateQueue(nil, q.ID, here, held), Missing)
 }

@@ -19,7 +19,7 @@ func drawMove(t *rapid.T, m *model) step {
 		id, from = m.queues[n].ID, m.queues[n].Home()
 	}
 	to := Home{group.Draw(t, "to"), next.Draw(t, "next"), next.Draw(t, "former")}
-	return step{AppendRelocateQueue(nil, id, from, to), func(m *model) Code { return m.relocateQueue(id, from, to) }}
+	return step{appendRelocateQueue(nil, id, from, to), func(m *model) Code { return m.relocateQueue(id, from, to) }}
 }
 
 func (m *model) relocateQueue(id entry.QueueID, from, to Home) Code {
@@ -42,10 +42,10 @@ func TestQueueRelocationStepsAreIdempotent(t *testing.T) {
 	home := before.Home()
 	steps := []Home{{Group: home.Group, Next: 2}, {Group: 2, Former: home.Group}, {Group: 2}}
 	for i, next := range steps {
-		if r := d.do(AppendRelocateQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesRelocated) != 1 {
+		if r := d.do(appendRelocateQueue(nil, before.ID, home, next)); r.Code != OK || r.Queue.Home() != next || !d.fx.Changed || len(d.fx.QueuesRelocated) != 1 {
 			t.Fatalf("step %d: result = %+v, want OK, the next Home and one relocated queue", i, r)
 		}
-		if late := d.do(AppendRelocateQueue(nil, before.ID, home, next)); late.Code != Missing {
+		if late := d.do(appendRelocateQueue(nil, before.ID, home, next)); late.Code != Missing {
 			t.Fatalf("repeating step %d: result = %+v, want Missing", i, late)
 		}
 		if relocating := len(d.state.Registry().Relocating()); (relocating == 1) != (i < 2) {
@@ -72,14 +72,14 @@ func TestAQueuesArrivalIsRecordedFromLevel3On(t *testing.T) {
 	d := newDriver(t)
 	q := d.queue("q")
 	away := settledIn(q.Group + 1)
-	if moved := d.do(AppendRelocateQueue(nil, q.ID, q.Home(), away)).Queue; moved.Arrival != 0 {
+	if moved := d.do(appendRelocateQueue(nil, q.ID, q.Home(), away)).Queue; moved.Arrival != 0 {
 		t.Errorf("the arrival below level 3 is %d, want 0", moved.Arrival)
 	}
 	d.do(AppendRaiseFormatLevel(nil, arrivalLevel))
 	back := Home{Group: q.Group, Former: away.Group}
-	d.do(AppendRelocateQueue(nil, q.ID, away, back))
+	d.do(appendRelocateQueue(nil, q.ID, away, back))
 	want := d.state.Applied()
-	d.do(AppendRelocateQueue(nil, q.ID, back, q.Home()))
+	d.do(appendRelocateQueue(nil, q.ID, back, q.Home()))
 	var checkpoint strings.Builder
 	testsupport.Must(t, d.state.Checkpoint(&checkpoint))
 	restored, err := Restore(strings.NewReader(checkpoint.String()))

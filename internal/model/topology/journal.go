@@ -89,7 +89,7 @@ func ShelfOf(q *Queue, usual journal.Shelf, by journal.Author) (journal.Shelf, b
 
 func (r *recorder) shelfOf(e *Event) (journal.Shelf, bool) {
 	usual := journal.DeclarationsShelf
-	if e.Kind == QueueDeleted || e.Kind == ExchangeDeleted {
+	if e.Kind == queueDeleted || e.Kind == exchangeDeleted {
 		usual = journal.RemovalsShelf
 	}
 	switch o := e.Object.(type) {

@@ -45,7 +45,7 @@ func TestChurnLeavesTheRestOfTheJournal(t *testing.T) {
 	if !slices.Equal(entries, slices.Collect(s.recorder.journal.After(0))) || restored.recorder.journal.Last() != 2+4*rounds {
 		t.Errorf("the restored journal ends at %d, want the same entries, up to %d", restored.recorder.journal.Last(), 2+4*rounds)
 	}
-	want := journal.Entry{Shelf: journal.RemovalsShelf, ID: 2, Time: 7, Kind: QueueDeleted, Vhost: "/", Name: "orders", Details: "type=", By: ann}
+	want := journal.Entry{Shelf: journal.RemovalsShelf, ID: 2, Time: 7, Kind: queueDeleted, Vhost: "/", Name: "orders", Details: "type=", By: ann}
 	if got := entries[len(entries)-2]; got != want {
 		t.Errorf("the second entry is %+v, want %+v", got, want)
 	}

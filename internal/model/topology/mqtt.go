@@ -18,7 +18,7 @@ import (
 type MQTT struct {
 	byVhost   map[string]*mqttstate.State // Invariant: it has an entry for each vhost, and no others.
 	topicKeys TopicKeys
-	// retainedFlags are added to the form for the keys of retained messages: LiteralDots from RetainedDotsLevel on.
+	// retainedFlags are added to the form for the keys of retained messages: LiteralDots from retainedDotsLevel on.
 	retainedFlags mqttstate.KeyForm
 	vhosts        vhosts // only read, for the sessions' queues and bindings
 }

@@ -39,13 +39,13 @@ func TestTheQueueLimitIgnoresTheBrokersOwnQueuesFromItsLevelOn(t *testing.T) {
 		return d.do(d.must(AppendDeclareQueue(nil, &Queue{ID: id, Vhost: "/", Name: name, Type: "classic", Exclusive: true, Owner: owner})))
 	}
 	const broker = BrokerOwnerPrefix + "a"
-	d.do(AppendRaiseFormatLevel(nil, OwnQueuesLevel-1))
+	d.do(AppendRaiseFormatLevel(nil, ownQueuesLevel-1))
 	d.do(AppendPutLimit(nil, LimitOf{Name: "/"}, MaxQueues, 1))
 	expectCode(t, "the broker's first queue", declare(1, "own1", broker), OK)
 	expectCode(t, "the broker's second queue beside release 0.4.0", declare(2, "own2", broker), Full)
 	expectCode(t, "a client's queue beside release 0.4.0", declare(3, "a", "client"), Full)
 
-	d.do(AppendRaiseFormatLevel(nil, OwnQueuesLevel))
+	d.do(AppendRaiseFormatLevel(nil, ownQueuesLevel))
 	d.restart()
 	expectCode(t, "a client's first queue", declare(3, "a", "client"), OK)
 	expectCode(t, "the broker's second queue", declare(2, "own2", broker), OK)

@@ -2,23 +2,23 @@ package topology
 
 import "fmt"
 
-// OwnQueuesLevel is the format level from which a vhost's queue limit ignores the queues that the broker declares
+// ownQueuesLevel is the format level from which a vhost's queue limit ignores the queues that the broker declares
 // for its own work (Queue.IsInternal). The rule needs a format level, because all replicas must refuse the same
 // declarations.
 //
 // A similar rule, that policies skip internal queues, needs no format level, because it can't make replicas disagree.
 // An older release may apply a policy to an internal in-memory queue, but such a queue has only one replica. The
 // internal queue of an x-recent-history exchange has several replicas, but no release applies policies to it.
-const OwnQueuesLevel = 5
+const ownQueuesLevel = 5
 
 // isLimited reports whether the queue limit of q's vhost applies to q.
 func (q *Queue) isLimited(formatLevel uint64) bool {
-	return formatLevel < OwnQueuesLevel || !q.IsInternal()
+	return formatLevel < ownQueuesLevel || !q.IsInternal()
 }
 
 // limitedQueues returns how many of a vhost's queues count towards its queue limit.
 func (h *vhost) limitedQueues(formatLevel uint64) int {
-	if formatLevel < OwnQueuesLevel {
+	if formatLevel < ownQueuesLevel {
 		return len(h.queues)
 	}
 	return len(h.queues) - h.internalQueues

@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// Restore reads a checkpoint. It returns the reader's error, or an error that wraps ErrMalformed.
+// Restore reads a checkpoint. It returns the reader's error, or an error that wraps errMalformed.
 func Restore(from io.Reader) (*State, error) {
 	r := bufio.NewReaderSize(from, 64<<10)
 	head := make([]byte, len(checkpointMagic)+1)
@@ -21,7 +21,7 @@ func Restore(from io.Reader) (*State, error) {
 		return nil, cutShort(err)
 	}
 	if string(head) != checkpointMagic+string(rune(checkpointVersion)) {
-		return nil, fmt.Errorf("%w: checkpoint begins with %q", ErrMalformed, head)
+		return nil, fmt.Errorf("%w: checkpoint begins with %q", errMalformed, head)
 	}
 	applied, err := binary.ReadUvarint(r)
 	if err != nil {
@@ -42,12 +42,12 @@ func Restore(from io.Reader) (*State, error) {
 		if opCode(kind) == opEnd {
 			// In place of a size, the end mark holds the number of records.
 			if size != n {
-				return nil, fmt.Errorf("%w: checkpoint of %d records ends after %d", ErrMalformed, size, n)
+				return nil, fmt.Errorf("%w: checkpoint of %d records ends after %d", errMalformed, size, n)
 			}
 			break
 		}
 		if size > maxRecord {
-			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", ErrMalformed, n, size)
+			return nil, fmt.Errorf("%w: checkpoint record %d of %d bytes", errMalformed, n, size)
 		}
 		// Grow the buffer as bytes arrive, so that a corrupt length can't cause a large allocation.
 		record.Reset()
@@ -60,7 +60,7 @@ func Restore(from io.Reader) (*State, error) {
 		fx.Reset()
 	}
 	if _, err := r.ReadByte(); err != io.EOF {
-		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", ErrMalformed)
+		return nil, fmt.Errorf("%w: bytes after the checkpoint's end", errMalformed)
 	}
 	// s.applied must be 0 until here, so that users stay signed in to the web page. A user's cookies are valid only
 	// with one number, the user's session epoch. Restoring a user sets that epoch to s.applied, and a second record
@@ -70,23 +70,23 @@ func Restore(from io.Reader) (*State, error) {
 	return s, nil
 }
 
-// cutShort turns an early EOF into ErrMalformed, and returns other errors unchanged.
+// cutShort turns an early EOF into errMalformed, and returns other errors unchanged.
 func cutShort(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: checkpoint cut short", ErrMalformed)
+		return fmt.Errorf("%w: checkpoint cut short", errMalformed)
 	}
 	return err
 }
 
 // badNumber handles an error from reading a uvarint. It returns I/O errors unchanged, and wraps
-// other errors in ErrMalformed.
+// other errors in errMalformed.
 func badNumber(err error) error {
 	var failed *fs.PathError
 	err = cutShort(err)
-	if errors.Is(err, ErrMalformed) || errors.As(err, &failed) {
+	if errors.Is(err, errMalformed) || errors.As(err, &failed) {
 		return err
 	}
-	return fmt.Errorf("%w: %v", ErrMalformed, err)
+	return fmt.Errorf("%w: %v", errMalformed, err)
 }
 
 func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
@@ -95,7 +95,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 	case opSession:
 		id, sequence := entry.SessionID(r.Uvarint()), r.Uvarint()
 		s.sessions[id] = sequence
-		return r.Done(ErrMalformed)
+		return r.Done(errMalformed)
 	case opRelocateQueue, opArrival, opRelocation, opSetMove:
 		return s.restoreHome(kind, &r, fx)
 	case opPutVhost, opDeclareExchange, opDeclareQueue, opBind, opPutPolicy, opPutLimit,
@@ -105,14 +105,14 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		opChangeSession, opRetain, opSetTopicKeys, opNoteDefinitions, opJournal:
 		// These records are ordinary ops.
 	default:
-		return fmt.Errorf("%w: kind %d", ErrMalformed, kind)
+		return fmt.Errorf("%w: kind %d", errMalformed, kind)
 	}
 	o := parseOp(kind, &r)
-	if err := r.Done(ErrMalformed); err != nil {
+	if err := r.Done(errMalformed); err != nil {
 		return err
 	}
 	if result := s.carryOut(o, fx); result.Code != OK {
-		return fmt.Errorf("%w: %s: %s", ErrMalformed, result.Code, result.Name)
+		return fmt.Errorf("%w: %s: %s", errMalformed, result.Code, result.Name)
 	}
 	return nil
 }

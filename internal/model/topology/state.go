@@ -82,7 +82,7 @@ func empty() *State {
 func (s *State) Applied() uint64 { return s.applied }
 
 // Apply applies the payload of the entry at index, and adds the results to fx. Any error wraps
-// ErrMalformed, and means that the payload changed nothing.
+// errMalformed, and means that the payload changed nothing.
 // REQUIRES: index > Applied().
 func (s *State) Apply(index uint64, payload []byte, fx *Effects) error {
 	if index <= s.applied {
@@ -132,12 +132,12 @@ func parseBatch(payload []byte) (now int64, list []submission, err error) {
 				sub.ops = append(sub.ops, parseOp(code, &ops))
 			}
 		}
-		if err := ops.Err(ErrMalformed); err != nil {
+		if err := ops.Err(errMalformed); err != nil {
 			return 0, nil, err
 		}
 		list = append(list, sub)
 	}
-	return now, list, r.Err(ErrMalformed)
+	return now, list, r.Err(errMalformed)
 }
 
 func (s *State) submit(sub *submission, fx *Effects) {

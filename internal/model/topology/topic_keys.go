@@ -39,7 +39,7 @@ func (m *MQTT) TopicKeys() TopicKeys { return m.topicKeys }
 func (m *MQTT) RetainedForm() mqttstate.KeyForm { return m.topicKeys.Form | m.retainedFlags }
 
 // correctKey gives a retained message its key in RetainedForm. Its writer may have computed the key just before the
-// cluster reached RetainedDotsLevel.
+// cluster reached retainedDotsLevel.
 func (m *MQTT) correctKey(r *mqttstate.Retained) {
 	topic := r.Topic()
 	if strings.Contains(topic, ".") && r.Key == m.topicKeys.Form.Key(topic) {

@@ -25,13 +25,13 @@ func TestRetainedMessagesWithDotsGetKeysOfTheirOwnWithTheFormatLevel(t *testing.
 	apply := func(code opCode, ops []byte) {
 		s.carryOut(parseMQTTOp(code, new(varint.NewReader(ops[1:]))), new(Effects))
 	}
-	retain := func(topic string) { // as a broker does below RetainedDotsLevel
+	retain := func(topic string) { // as a broker does below retainedDotsLevel
 		envelope := varint.AppendTexts(make([]byte, 7), topic, "")
 		apply(opRetain, AppendRetain(nil, "/", &mqttstate.Retained{Key: mqttstate.KeyForm(0).Key(topic), Message: append(envelope, 'x')}))
 	}
 	s.mqtt.byVhost["/"] = new(mqttstate.State)
 	retain("fw/1.2")
-	s.carryOut(raiseFormatLevel{RetainedDotsLevel}, new(Effects))
+	s.carryOut(raiseFormatLevel{retainedDotsLevel}, new(Effects))
 	retain("fw/1/2")
 	retain("fw.1/2")
 	for key, want := range map[string]string{"fw.1/2": "fw/1.2", "fw.1.2": "fw/1/2", "fw/1.2": "fw.1/2"} {

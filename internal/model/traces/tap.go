@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// QueuePrefix starts the names of the streams that keep traces. Their messages are never traced, and neither
+// queuePrefix starts the names of the streams that keep traces. Their messages are never traced, and neither
 // are the firehose's copies.
-const QueuePrefix = "amq.mirrormq.trace"
+const queuePrefix = "amq.mirrormq.trace"
 
 // Sink receives the steps of one trace. Its methods run on many goroutines at once, in the path of messages and
 // under its locks. So they must not block, and must not call the broker. Calls may still come after Tap.Replace.
@@ -109,7 +109,7 @@ func (t *Tap) Of(vhost string) *Scope {
 
 // OfQueue is like Of, but returns nil for a queue that keeps traces.
 func (t *Tap) OfQueue(vhost, queue string) *Scope {
-	if strings.HasPrefix(queue, QueuePrefix) {
+	if strings.HasPrefix(queue, queuePrefix) {
 		return nil
 	}
 	return t.Of(vhost)

@@ -35,9 +35,9 @@ func (h Hashing) new() hash.Hash {
 	return nil
 }
 
-// IsHash reports whether b is empty or has a valid length for a salted hash. An empty hash means that the user has
+// isHash reports whether b is empty or has a valid length for a salted hash. An empty hash means that the user has
 // no password. The upper bound only limits the size of the salt.
-func (h Hashing) IsHash(b []byte) bool {
+func (h Hashing) isHash(b []byte) bool {
 	function := h.new()
 	return function != nil && (len(b) == 0 || (len(b) >= function.Size() && len(b) <= 2*objects.MaxName))
 }

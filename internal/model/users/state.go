@@ -56,7 +56,7 @@ func (s *State) Len() int { return len(s.users) }
 // epoch, a number whose change ends the user's earlier web sessions. The errors are ErrInvalid and
 // ErrLastAdministrator.
 func (s *State) Put(next User, sessionEpoch uint64) error {
-	if !objects.ValidName(next.Name) || !next.Hashing.IsHash(next.PasswordHash) {
+	if !objects.ValidName(next.Name) || !next.Hashing.isHash(next.PasswordHash) {
 		return ErrInvalid
 	}
 	if !next.Manages() && s.lastAdministrator(next.Name) {

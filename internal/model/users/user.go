@@ -47,7 +47,7 @@ func CheckUser(u *User) string {
 	if problem := objects.CheckTexts(u.Name, u.Tags...); problem != "" {
 		return problem
 	}
-	if !u.Hashing.IsHash(u.PasswordHash) {
+	if !u.Hashing.isHash(u.PasswordHash) {
 		return fmt.Sprintf("password_hash: %d bytes is not a valid length for a salted hash", len(u.PasswordHash))
 	}
 	return ""

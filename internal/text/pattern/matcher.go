@@ -28,7 +28,7 @@ type alternative struct {
 // NewMatcher compiles an expression. See Compile for the meaning of maxSteps.
 func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 	if !strings.Contains(text, "(?=") && !strings.Contains(text, "(?!") {
-		whole, err := Compile(text, maxSteps)
+		whole, err := compile(text, maxSteps)
 		if err != nil {
 			return nil, err
 		}
@@ -41,7 +41,7 @@ func NewMatcher(text string, maxSteps int) (*Matcher, error) {
 // NewFilter is like NewMatcher, for a pattern that selects from a list and is not stored. The text may begin
 // with several groups of flags, so that the caller can put (?i) before it. maxSteps bounds all parts together.
 func NewFilter(text string, maxSteps int) (*Matcher, error) {
-	whole, err := Compile(text, maxSteps)
+	whole, err := compile(text, maxSteps)
 	if err == nil {
 		return &Matcher{[]alternative{{rest: whole}}}, nil
 	}
@@ -140,7 +140,7 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 		rest = rest[end+1:]
 	}
 	if len(a.not)+len(a.and) == 0 {
-		whole, err := Compile(flags+text, maxSteps)
+		whole, err := compile(flags+text, maxSteps)
 		a.rest = whole
 		return a, err
 	}
@@ -155,10 +155,10 @@ func newAlternative(flags, text string, maxSteps int) (alternative, error) {
 
 // compileAt compiles an expression anchored at the start of the input.
 func compileAt(flags, text string, maxSteps int) (*regexp.Regexp, error) {
-	if _, err := Compile(flags+text, maxSteps); err != nil { // Check the text alone first: an unbalanced ")" would close the group added below.
+	if _, err := compile(flags+text, maxSteps); err != nil { // Check the text alone first: an unbalanced ")" would close the group added below.
 		return nil, err
 	}
-	return Compile(flags+`\A(?:`+text+")", maxSteps)
+	return compile(flags+`\A(?:`+text+")", maxSteps)
 }
 
 func cutAnchor(text string) (rest string, found bool) {

@@ -13,10 +13,10 @@ import (
 // flags are the syntax flags that regexp.Compile uses.
 const flags = syntax.Perl
 
-// Compile compiles an expression in RE2 syntax, unless it has more than maxSteps steps. The number
+// compile compiles an expression in RE2 syntax, unless it has more than maxSteps steps. The number
 // of steps is roughly the expression's length with its repetitions expanded. Matching takes O(steps
 // × length of the name).
-func Compile(text string, maxSteps int) (*regexp.Regexp, error) {
+func compile(text string, maxSteps int) (*regexp.Regexp, error) {
 	if len(text) > maxSteps {
 		return nil, fmt.Errorf("regular expression of %d bytes: at most %d are allowed", len(text), maxSteps)
 	}

@@ -24,7 +24,7 @@ func TestExpressionsAreLimitedByExpandedSize(t *testing.T) {
 		{"(?=a)", false},
 	}
 	for _, c := range cases {
-		e, err := Compile(c.text, 1000)
+		e, err := compile(c.text, 1000)
 		if (err == nil) != c.ok || c.ok != (e != nil) {
 			t.Errorf("%.40q: error %v, want accepted = %t", c.text, err, c.ok)
 		}

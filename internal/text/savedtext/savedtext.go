@@ -20,8 +20,8 @@ import (
 // ErrTooLarge is returned when a text exceeds the caller's limit.
 var ErrTooLarge = errors.New("too large")
 
-// ErrNotUTF8 is returned when a text has an unrecognized encoding.
-var ErrNotUTF8 = errors.New("not UTF-8 text")
+// errNotUTF8 is returned when a text has an unrecognized encoding.
+var errNotUTF8 = errors.New("not UTF-8 text")
 
 // Mark is the byte-order mark U+FEFF in UTF-8. In a stream of concatenated files it may begin any
 // line.
@@ -61,14 +61,14 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n")), nil
 }
 
-// Check verifies that text is valid UTF-8 without NUL bytes. Its error wraps ErrNotUTF8 and names
+// Check verifies that text is valid UTF-8 without NUL bytes. Its error wraps errNotUTF8 and names
 // the line.
 func Check(text []byte) error {
 	number := 0
 	for line := range bytes.Lines(text) {
 		number++
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			return fmt.Errorf("line %d is %w: save the file as UTF-8", number, ErrNotUTF8)
+			return fmt.Errorf("line %d is %w: save the file as UTF-8", number, errNotUTF8)
 		}
 	}
 	return nil

@@ -61,7 +61,7 @@ func TestReadKeepsInvalidUTF8AndCheckReportsIt(t *testing.T) {
 		if err != nil || string(text) != strings.TrimPrefix(saved, "\ufeff") {
 			t.Errorf("Read(%q) = %q, %v; want the same bytes without a byte-order mark", saved, text, err)
 		}
-		if err = Check(text); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), line) {
+		if err = Check(text); !errors.Is(err, errNotUTF8) || !strings.HasPrefix(err.Error(), line) {
 			t.Errorf("%q: Check returned %v, want ErrNotUTF8 with %q", saved, err, line)
 		}
 	}

@@ -75,7 +75,7 @@ func receiveMethod(payload []byte) error {
 		var v BasicReject
 		return v.Parse(arguments)
 	}
-	return UnknownMethod(id)
+	return unknownMethod(id)
 }
 
 func TestReceivingAllocatesNothing(t *testing.T) {

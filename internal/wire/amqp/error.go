@@ -69,13 +69,13 @@ func (e *Error) ChannelClose() *ChannelClose {
 
 func newError(code uint16, hard bool, format string, args ...any) *Error {
 	text := ReplyName(code) + " - " + fmt.Sprintf(format, args...)
-	return &Error{Code: code, Text: TruncateText(text), Connection: hard}
+	return &Error{Code: code, Text: truncateText(text), Connection: hard}
 }
 
-// TruncateText shortens s to fit an AMQP short string. If s is too long, the function keeps at most
+// truncateText shortens s to fit an AMQP short string. If s is too long, the function keeps at most
 // 252 bytes and appends "...", as RabbitMQ does (rabbit_binary_generator:map_exception). It never
 // splits a rune.
-func TruncateText(s string) string {
+func truncateText(s string) string {
 	if len(s) <= maxReplyText {
 		return s
 	}

@@ -64,10 +64,10 @@ func TestReplyTextsFitAShortStringAndEndOnARune(t *testing.T) {
 			}
 		}
 	}
-	if got := TruncateText(strings.Repeat("a", 256)); got != strings.Repeat("a", 252)+"..." {
+	if got := truncateText(strings.Repeat("a", 256)); got != strings.Repeat("a", 252)+"..." {
 		t.Errorf("the truncated text is %q, want 252 bytes and three dots", got)
 	}
-	if got := TruncateText(strings.Repeat("a", 255)); len(got) != 255 || strings.HasSuffix(got, "...") {
+	if got := truncateText(strings.Repeat("a", 255)); len(got) != 255 || strings.HasSuffix(got, "...") {
 		t.Errorf("a text that fits was cut: %q", got)
 	}
 }

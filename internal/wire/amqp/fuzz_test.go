@@ -28,7 +28,7 @@ func FuzzTable(f *testing.F) {
 		}
 		RawTable(b).Lookup("k")
 		if err != nil {
-			if !errors.Is(err, ErrTable) {
+			if !errors.Is(err, errTable) {
 				t.Fatalf("ParseTable returned %v, want ErrTable", err)
 			}
 			return

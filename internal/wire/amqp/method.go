@@ -47,7 +47,7 @@ func ParseMethod(payload []byte) (Method, error) {
 	}
 	m := newMethod(id)
 	if m == nil {
-		return nil, UnknownMethod(id)
+		return nil, unknownMethod(id)
 	}
 	if err := m.Parse(arguments); err != nil {
 		return nil, err
@@ -55,8 +55,8 @@ func ParseMethod(payload []byte) (Method, error) {
 	return m, nil
 }
 
-// UnknownMethod returns the error for an id that names no method.
-func UnknownMethod(id MethodID) *Error {
+// unknownMethod returns the error for an id that names no method.
+func unknownMethod(id MethodID) *Error {
 	return CommandInvalid("unknown method %d of class %d", id.Method(), id.Class()).At(id)
 }
 

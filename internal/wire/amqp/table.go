@@ -26,12 +26,12 @@ type Decimal struct {
 const MaxTableDepth = 32
 
 var (
-	// ErrTable is returned for bytes that are not a field table.
-	ErrTable = errors.New("amqp: malformed field table")
-	// ErrField is returned for a table that can't be encoded: a value of a
+	// errTable is returned for bytes that are not a field table.
+	errTable = errors.New("amqp: malformed field table")
+	// errField is returned for a table that can't be encoded: a value of a
 	// type that AMQP doesn't support, a key longer than 255 bytes, or tables
 	// nested deeper than a decoder accepts.
-	ErrField = errors.New("amqp: value can't be put into a field table")
+	errField = errors.New("amqp: value can't be put into a field table")
 )
 
 // AppendTable appends the length-prefixed encoding of t to dst. Keys are sorted, so equal tables
@@ -46,7 +46,7 @@ func AppendTable(dst []byte, t Table) ([]byte, error) {
 
 func appendTable(dst []byte, t Table, depth int) ([]byte, error) {
 	if depth > MaxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, MaxTableDepth)
+		return nil, fmt.Errorf("%w: nested deeper than %d", errField, MaxTableDepth)
 	}
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -60,7 +60,7 @@ func appendTable(dst []byte, t Table, depth int) ([]byte, error) {
 	var err error
 	for _, key := range keys {
 		if len(key) > math.MaxUint8 {
-			return nil, fmt.Errorf("%w: key of %d bytes", ErrField, len(key))
+			return nil, fmt.Errorf("%w: key of %d bytes", errField, len(key))
 		}
 		dst = append(append(dst, byte(len(key))), key...)
 		if dst, err = appendField(dst, t[key], depth); err != nil {
@@ -114,12 +114,12 @@ func appendField(dst []byte, value any, depth int) ([]byte, error) {
 	case []any:
 		return appendArray(append(dst, 'A'), v, depth+1)
 	}
-	return nil, fmt.Errorf("%w: type %T", ErrField, value)
+	return nil, fmt.Errorf("%w: type %T", errField, value)
 }
 
 func appendArray(dst []byte, values []any, depth int) ([]byte, error) {
 	if depth > MaxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrField, MaxTableDepth)
+		return nil, fmt.Errorf("%w: nested deeper than %d", errField, MaxTableDepth)
 	}
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
@@ -135,11 +135,11 @@ func appendArray(dst []byte, values []any, depth int) ([]byte, error) {
 
 // ParseTable decodes the length-prefixed table at the start of b, and returns the remaining bytes.
 // Nothing in the table aliases b. If a key is repeated the first entry wins, as in RabbitMQ's
-// lookups. The error wraps ErrTable.
+// lookups. The error wraps errTable.
 func ParseTable(b []byte) (t Table, rest []byte, err error) {
 	content, rest, ok := cutLong(b)
 	if !ok {
-		return nil, b, fmt.Errorf("%w: cut short", ErrTable)
+		return nil, b, fmt.Errorf("%w: cut short", errTable)
 	}
 	if t, err = parseTable(content, 0); err != nil {
 		return nil, b, err
@@ -149,13 +149,13 @@ func ParseTable(b []byte) (t Table, rest []byte, err error) {
 
 func parseTable(b []byte, depth int) (Table, error) {
 	if depth > MaxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, MaxTableDepth)
+		return nil, fmt.Errorf("%w: nested deeper than %d", errTable, MaxTableDepth)
 	}
 	t := Table{}
 	for len(b) > 0 {
 		key, kind, value, rest, ok := cutEntry(b)
 		if !ok {
-			return nil, fmt.Errorf("%w: entry cut short or of an unknown type", ErrTable)
+			return nil, fmt.Errorf("%w: entry cut short or of an unknown type", errTable)
 		}
 		field, err := parseField(kind, value, depth)
 		if err != nil {
@@ -171,13 +171,13 @@ func parseTable(b []byte, depth int) (Table, error) {
 
 func parseArray(b []byte, depth int) ([]any, error) {
 	if depth > MaxTableDepth {
-		return nil, fmt.Errorf("%w: nested deeper than %d", ErrTable, MaxTableDepth)
+		return nil, fmt.Errorf("%w: nested deeper than %d", errTable, MaxTableDepth)
 	}
 	values := []any{}
 	for len(b) > 0 {
 		kind, value, rest, ok := cutField(b)
 		if !ok {
-			return nil, fmt.Errorf("%w: element cut short or of an unknown type", ErrTable)
+			return nil, fmt.Errorf("%w: element cut short or of an unknown type", errTable)
 		}
 		field, err := parseField(kind, value, depth)
 		if err != nil {

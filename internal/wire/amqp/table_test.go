@@ -90,7 +90,7 @@ func TestMalformedTablesAreRefused(t *testing.T) {
 		"unknown type in an array":  "\x00\x00\x00\x08\x01aA\x00\x00\x00\x01Z",
 		"a nested table cut short":  "\x00\x00\x00\x09\x01aF\x00\x00\x00\x02\x05b",
 	} {
-		if got, _, err := ParseTable([]byte(encoded)); !errors.Is(err, ErrTable) {
+		if got, _, err := ParseTable([]byte(encoded)); !errors.Is(err, errTable) {
 			t.Errorf("%s: got %v, %v; want ErrTable", name, got, err)
 		}
 		if len(encoded) > 4 && encoded[3] == byte(len(encoded)-4) && validTable([]byte(encoded[4:]), 0) {
@@ -120,13 +120,13 @@ func TestTableDepthIsLimitedInParseAndAppend(t *testing.T) {
 				last = encoded
 				continue
 			}
-			if !errors.Is(err, ErrField) {
+			if !errors.Is(err, errField) {
 				t.Fatalf("depth %d: got %v, want ErrField", depth, err)
 			}
 		}
 		// Wrap the deepest valid table in one more level, under the key "k".
 		one := append([]byte{0, 0, 0, byte(len(last) + 3)}, append([]byte("\x01kF"), last...)...)
-		if _, _, err := ParseTable(one); !errors.Is(err, ErrTable) || validTable(one[4:], 0) {
+		if _, _, err := ParseTable(one); !errors.Is(err, errTable) || validTable(one[4:], 0) {
 			t.Fatalf("one level too deep: got %v, want ErrTable and validTable = false", err)
 		}
 	}
@@ -141,7 +141,7 @@ func TestUnsupportedValueErrorNamesTheKey(t *testing.T) {
 		"inner": {"outer": Table{"inner": complex(1, 1)}},
 	} {
 		got, err := AppendTable(dst, table)
-		if !errors.Is(err, ErrField) || string(got) != "kept" {
+		if !errors.Is(err, errField) || string(got) != "kept" {
 			t.Errorf("%s: got %q, %v; want dst unchanged and ErrField", name, got, err)
 		}
 		if name == "inner" && !strings.Contains(err.Error(), `"inner" at "outer"`) {

@@ -14,17 +14,17 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
-// FieldError says which part of a value or a message is wrong.
-type FieldError struct {
+// fieldError says which part of a value or a message is wrong.
+type fieldError struct {
 	Path string // as jq writes it, such as .properties.headers["x-death"][0]
 	Err  error
 }
 
 // Error implements error.
-func (e *FieldError) Error() string { return e.Path + ": " + e.Err.Error() }
+func (e *fieldError) Error() string { return e.Path + ": " + e.Err.Error() }
 
 // Unwrap returns the cause.
-func (e *FieldError) Unwrap() error { return e.Err }
+func (e *fieldError) Unwrap() error { return e.Err }
 
 var plainName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
 
@@ -40,10 +40,10 @@ func inField(name string, err error) error {
 }
 
 func below(step string, err error) error {
-	if inner, ok := errors.AsType[*FieldError](err); ok {
-		return &FieldError{step + inner.Path, inner.Err}
+	if inner, ok := errors.AsType[*fieldError](err); ok {
+		return &fieldError{step + inner.Path, inner.Err}
 	}
-	return &FieldError{step, err}
+	return &fieldError{step, err}
 }
 
 // want returns the error for a value that is not of the described kind.

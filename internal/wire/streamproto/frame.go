@@ -126,8 +126,8 @@ type Raw []byte
 const MaxItems = 1 << 14
 
 var (
-	// ErrMalformed is returned for input that can't be decoded.
-	ErrMalformed = errors.New("malformed frame")
+	// errMalformed is returned for input that can't be decoded.
+	errMalformed = errors.New("malformed frame")
 	// ErrTooLarge is returned for a frame above the limit.
 	ErrTooLarge = errors.New("frame too large")
 )
@@ -149,7 +149,7 @@ func Cut(b []byte, limit int) (f Frame, used int, err error) {
 	case size > int64(limit):
 		return f, 0, fmt.Errorf("%w: %d bytes, and the limit is %d", ErrTooLarge, size, limit)
 	case size < 4:
-		return f, 0, fmt.Errorf("%w: %d bytes can't hold a key and a version", ErrMalformed, size)
+		return f, 0, fmt.Errorf("%w: %d bytes can't hold a key and a version", errMalformed, size)
 	case int64(len(b)-4) >= size:
 		used = 4 + int(size)
 		f = Frame{Key(binary.BigEndian.Uint16(b[4:])), binary.BigEndian.Uint16(b[6:]), b[8:used]}

@@ -77,12 +77,12 @@ func (r *Request) fields() []any {
 // Parse sets r to a frame's content. Secret and the entries alias the frame. Bytes after the last field are
 // ignored, because some clients send an offset's value even if its kind has none.
 //
-// Errors: ErrMalformed, also for an unknown command or version.
+// Errors: errMalformed, also for an unknown command or version.
 func (r *Request) Parse(f Frame) error {
 	*r = Request{Key: f.Key, Version: f.Version}
 	fields := r.fields()
 	if fields == nil || f.Version == 0 || f.Version > f.Key.MaxVersion() {
-		return fmt.Errorf("%w: the command %#x with version %d is unknown", ErrMalformed, uint16(f.Key), f.Version)
+		return fmt.Errorf("%w: the command %#x with version %d is unknown", errMalformed, uint16(f.Key), f.Version)
 	}
 	if err := Scan(f.Fields, fields...); err != nil {
 		return fmt.Errorf("%w: the fields of the command %#x are cut off or out of range", err, uint16(f.Key))
@@ -104,7 +104,7 @@ type Entry struct {
 // EntryCount returns how many entries a Publish announces.
 func (r *Request) EntryCount() uint32 { return r.count }
 
-// Entries calls f for each entry of Publish. It returns ErrMalformed after the last valid entry.
+// Entries calls f for each entry of Publish. It returns errMalformed after the last valid entry.
 func (r *Request) Entries(f func(Entry)) error {
 	s := scanner{rest: r.entries}
 	for i := range r.count {
@@ -122,7 +122,7 @@ func (r *Request) Entries(f func(Entry)) error {
 		}
 		s.take(s.number(4))
 		if s.failed {
-			return fmt.Errorf("%w: entry %d of a publish is cut off, or is an empty batch", ErrMalformed, i+1)
+			return fmt.Errorf("%w: entry %d of a publish is cut off, or is an empty batch", errMalformed, i+1)
 		}
 		e.Bytes = start[:len(start)-len(s.rest)]
 		f(e)

@@ -45,7 +45,7 @@ func (s *scanner) list(item func()) {
 // Scan decodes the beginning of b into pointers to the types that Append takes. A []byte and a Raw alias b.
 // Null becomes empty. A map may be missing at the end of b.
 //
-// Errors: ErrMalformed.
+// Errors: errMalformed.
 func Scan(b []byte, fields ...any) error {
 	s := scanner{rest: b}
 	for _, field := range fields {
@@ -91,7 +91,7 @@ func Scan(b []byte, fields ...any) error {
 		}
 	}
 	if s.failed {
-		return ErrMalformed
+		return errMalformed
 	}
 	return nil
 }

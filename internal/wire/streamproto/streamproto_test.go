@@ -59,16 +59,16 @@ func TestRequestsAreDecoded(t *testing.T) {
 
 func TestBadFramesAreRefused(t *testing.T) {
 	for digits, want := range map[string]error{
-		"0017":                                  ErrMalformed,
-		"0063 0001":                             ErrMalformed,
-		"0017 0002":                             ErrMalformed,
-		"000e 0001 00000007 0002 73":            ErrMalformed,
-		"000f 0001 00000007 7fffffff":           ErrMalformed,
-		"0002 0001 03 ffffffff":                 ErrMalformed,
+		"0017":                                  errMalformed,
+		"0063 0001":                             errMalformed,
+		"0017 0002":                             errMalformed,
+		"000e 0001 00000007 0002 73":            errMalformed,
+		"000f 0001 00000007 7fffffff":           errMalformed,
+		"0002 0001 03 ffffffff":                 errMalformed,
 		"0017 0001" + strings.Repeat("00", 100): ErrTooLarge,
 
-		"801a 0001 00000007 0001 0006 0000000000000000":                    ErrMalformed,
-		"0002 0001 03 00000001 0000000000000005 80 0000 00000000 00000000": ErrMalformed,
+		"801a 0001 00000007 0001 0006 0000000000000000":                    errMalformed,
+		"0002 0001 03 00000001 0000000000000005 80 0000 00000000 00000000": errMalformed,
 	} {
 		if _, _, err := parse(frame(digits)); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", digits, err, want)

@@ -72,7 +72,7 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	for n, _ := unread(); n == 0; n, _ = unread() { // This can be slow on a loaded machine.
 		<-time.After(time.Millisecond)
 	}
-	for range DefaultMaxSockets - 10 { // These connections send nothing. The server evicts some earlier ones to make room.
+	for range defaultMaxSockets - 10 { // These connections send nothing. The server evicts some earlier ones to make room.
 		open("")
 	}
 	if code, text := fetch(t, address, "/healthz"); code != 200 || text != "ok\n" {
@@ -85,8 +85,8 @@ func TestUnreadResponsesDoNotBlockOtherClients(t *testing.T) {
 	sockets := len(s.sockets.open)
 	s.sockets.mu.Unlock()
 	responses, bytes := unread()
-	if sockets > DefaultMaxSockets || bytes > maxUnread {
-		t.Errorf("%d sockets are open, and %d bytes are unread; want at most %d and %d", sockets, bytes, DefaultMaxSockets, maxUnread)
+	if sockets > defaultMaxSockets || bytes > maxUnread {
+		t.Errorf("%d sockets are open, and %d bytes are unread; want at most %d and %d", sockets, bytes, defaultMaxSockets, maxUnread)
 	}
 	if responses == 0 && time.Since(began) < pieceTime { // After that time, the server gives up on such a response.
 		t.Error("no response is unread any more, want the other clients to be served beside one")

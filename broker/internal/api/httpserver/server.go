@@ -66,14 +66,14 @@ type Config struct {
 	Started func() error
 	// StandsBy reports whether the broker runs as a standby. It may be nil.
 	StandsBy func() bool
-	// MaxSockets limits the number of connections. 0 means DefaultMaxSockets.
+	// MaxSockets limits the number of connections. 0 means defaultMaxSockets.
 	MaxSockets int
 	Logger     *slog.Logger // nil discards the log
 }
 
 func (c *Config) setDefaults() {
 	if c.MaxSockets <= 0 {
-		c.MaxSockets = DefaultMaxSockets
+		c.MaxSockets = defaultMaxSockets
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// DefaultMaxSockets is the default limit on HTTP connections. It suffices for monitoring, scripts
+// defaultMaxSockets is the default limit on HTTP connections. It suffices for monitoring, scripts
 // and a few browsers.
-const DefaultMaxSockets = 256
+const defaultMaxSockets = 256
 
 // sockets tracks the open connections. At the limit, a new connection evicts an old one. A client
 // that hoards connections therefore can't lock out other clients or health checks.

@@ -125,9 +125,9 @@ func offsetFor(ctx context.Context, s Source, info queue.StreamInfo, marks *Mark
 	return start.Offset
 }
 
-// IDOfMark returns the message id of a mark at a position. A named reader's ack stores the id as handled, but the
+// idOfMark returns the message id of a mark at a position. A named reader's ack stores the id as handled, but the
 // message at that position is still to come. So its mark gets the offset before the position.
-func (b *Bookmark) IDOfMark(position uint64) uint64 {
+func (b *Bookmark) idOfMark(position uint64) uint64 {
 	if b == nil {
 		return position
 	}

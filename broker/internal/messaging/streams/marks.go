@@ -71,16 +71,16 @@ func (m *Marks) Begin(ctx context.Context, s Source, start *queueargs.StreamStar
 	if start.Kind == queueargs.StartOffset {
 		m.located, m.due = true, true
 		if !m.fromFirst {
-			m.Reach(start.Offset, info.First)
+			m.reach(start.Offset, info.First)
 		}
 		start.Offset = max(start.Offset, info.First)
 	}
 	return err
 }
 
-// Reach takes the offset that the consumer wants next, and the first offset that it really gets. A mark becomes due
+// reach takes the offset that the consumer wants next, and the first offset that it really gets. A mark becomes due
 // if the consumer's position was unknown so far, or if messages between the two offsets are gone.
-func (m *Marks) Reach(offset, first uint64) {
+func (m *Marks) reach(offset, first uint64) {
 	switch {
 	case m == nil:
 	case !m.located:
@@ -91,8 +91,8 @@ func (m *Marks) Reach(offset, first uint64) {
 	}
 }
 
-// IsLocated reports whether the consumer has marks, and they know its offset.
-func (m *Marks) IsLocated() bool { return m != nil && m.located }
+// isLocated reports whether the consumer has marks, and they know its offset.
+func (m *Marks) isLocated() bool { return m != nil && m.located }
 
 // IsDue reports whether a mark must precede the message at an offset.
 func (m *Marks) IsDue(offset uint64) bool {

@@ -18,8 +18,8 @@ import (
 // unfair: readers that take one batch and leave would run up a debt, and the others would stand still until it is paid.
 
 const (
-	// MaxBatch bounds the deliveries of one batch.
-	MaxBatch = 2048
+	// maxBatch bounds the deliveries of one batch.
+	maxBatch = 2048
 	// DeliveryBytes is the fixed cost of one delivery, expressed in bytes. A batch's work is the bytes that it has
 	// read, plus DeliveryBytes for each delivery.
 	DeliveryBytes = 256
@@ -51,7 +51,7 @@ func (r *Replay) MaxBatch() int64 {
 	if r.limited {
 		return ReplayBatch
 	}
-	return MaxBatch
+	return maxBatch
 }
 
 // GiveWay is called after each batch, with the pump's offset and the stream's end. It pauses if the replay is far

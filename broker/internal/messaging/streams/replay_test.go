@@ -57,7 +57,7 @@ func TestTheLimitOfReplaysEndsWhenTheQueuesRest(t *testing.T) {
 				break
 			}
 		}
-		if took := time.Since(began); took < queueRest || took > queueRest+maxReplayPause || r.MaxBatch() != MaxBatch {
+		if took := time.Since(began); took < queueRest || took > queueRest+maxReplayPause || r.MaxBatch() != maxBatch {
 			t.Errorf("the limit held for %v after the last message, want %v and then full batches", took, queueRest)
 		}
 	})

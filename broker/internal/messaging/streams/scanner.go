@@ -125,8 +125,8 @@ func (s *Scanner) readRun(ctx context.Context, at *Cursor) (found bool, _ error)
 // come.
 func (s *Scanner) skipTo(end uint64) {
 	s.OnReach(end)
-	if marks := s.Marks; marks.IsLocated() {
-		marks.Reach(s.Offset, end)
+	if marks := s.Marks; marks.isLocated() {
+		marks.reach(s.Offset, end)
 		s.Offset = end
 	}
 }
@@ -139,7 +139,7 @@ func (s *Scanner) collect(at *Cursor, n int, limit Limit) {
 	for len(at.Stored) < n && !at.isFull(limit) {
 		switch {
 		case s.Marks.IsDue(s.Offset):
-			at.add(s.Marks.Take(s.Queue, s.Offset), Item{Offset: s.Bookmark.IDOfMark(s.Offset), IsMark: true})
+			at.add(s.Marks.Take(s.Queue, s.Offset), Item{Offset: s.Bookmark.idOfMark(s.Offset), IsMark: true})
 		case len(at.messages) > 0:
 			s.scanMessage(at)
 		case decompressed && len(at.Stored) > 0: // A batch keeps at most one decompressed entry in memory.
@@ -189,7 +189,7 @@ func (s *Scanner) scanEntry(at *Cursor) (unpacked bool) {
 func (s *Scanner) scanChunk(at *Cursor) {
 	var c chunks.Chunk
 	c, at.chunks = chunks.Split(at.chunks)
-	s.Marks.Reach(s.Offset, c.First()) // A gap before the chunk makes a mark due.
+	s.Marks.reach(s.Offset, c.First()) // A gap before the chunk makes a mark due.
 	switch {
 	case c.IsJump() || !s.Filter.MayMatch(c):
 		s.Offset = c.Next()

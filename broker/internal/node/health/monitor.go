@@ -279,7 +279,7 @@ func (m *Monitor) lacksChange() bool {
 
 // Receive handles the report that begins a datagram, and returns the datagram's rest. REQUIRES: HasReport.
 //
-// Errors: ErrReport.
+// Errors: errReport.
 func (m *Monitor) Receive(now time.Time, from string, datagram []byte) (rest []byte, err error) {
 	r, rest, err := parseReport(datagram, m.config.Self)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 //
 //	1 | 'h' | sent | network | disk | lag | write | state | cause | own | others | flags | n | n × { name | sent | held }
 
-// ErrReport is returned for a report that can't be decoded.
-var ErrReport = errors.New("health: malformed report")
+// errReport is returned for a report that can't be decoded.
+var errReport = errors.New("health: malformed report")
 
 var reportHead = []byte{1, 'h'}
 
@@ -95,7 +95,7 @@ func parseReport(datagram []byte, self string) (r report, rest []byte, err error
 			r.echoes = append(r.echoes, echo{self, sent, held})
 		}
 	}
-	return r, in.Rest(), in.Err(ErrReport)
+	return r, in.Rest(), in.Err(errReport)
 }
 
 func readTime(in *varint.Reader) time.Duration {

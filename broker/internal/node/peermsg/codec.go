@@ -85,7 +85,7 @@ func Append(dst []byte, message Message) []byte {
 	return f.append(dst)
 }
 
-// Parse decodes a message. The result aliases b. Errors: ErrMalformed.
+// Parse decodes a message. The result aliases b. Errors: errMalformed.
 func Parse(b []byte) (Message, error) {
 	f, err := parseFrame(b)
 	if err != nil {
@@ -122,5 +122,5 @@ func Parse(b []byte) (Message, error) {
 	case kindSiteQuestion:
 		return SiteQuestion{Call: f.call, Payload: f.data}, nil
 	}
-	return nil, fmt.Errorf("%w: kind %d", ErrMalformed, f.kind)
+	return nil, fmt.Errorf("%w: kind %d", errMalformed, f.kind)
 }

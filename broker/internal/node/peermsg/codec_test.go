@@ -53,7 +53,7 @@ func TestMessagesKeepTheirBytes(t *testing.T) {
 			t.Errorf("%s is decoded as %+v (error: %v), want it unchanged", name, m, err)
 		}
 		for size := range encoded {
-			if _, err := Parse(encoded[:size]); !errors.Is(err, ErrMalformed) {
+			if _, err := Parse(encoded[:size]); !errors.Is(err, errMalformed) {
 				t.Errorf("decoding only the first %d bytes of %s returned %v, want ErrMalformed", size, name, err)
 			}
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// ErrMalformed is returned for a message that can't be decoded.
-var ErrMalformed = errors.New("broker: malformed message between brokers")
+// errMalformed is returned for a message that can't be decoded.
+var errMalformed = errors.New("broker: malformed message between brokers")
 
 // protocolVersion must equal the version of gateway.Message, because older brokers decode these messages as that type.
 const protocolVersion = 5
@@ -57,7 +57,7 @@ func (f *frame) append(dst []byte) []byte {
 
 func parseFrame(b []byte) (frame, error) {
 	if !Is(b) {
-		return frame{}, fmt.Errorf("%w: unknown version or kind", ErrMalformed)
+		return frame{}, fmt.Errorf("%w: unknown version or kind", errMalformed)
 	}
 	r := varint.NewReader(b[2:])
 	var header [headerFields]uint64
@@ -76,7 +76,7 @@ func parseFrame(b []byte) (frame, error) {
 		readEmptyList(&r)
 	}
 	if r.Failed() || r.Len() > 0 {
-		return frame{}, fmt.Errorf("%w: kind %d, size %d bytes", ErrMalformed, f.kind, len(b))
+		return frame{}, fmt.Errorf("%w: kind %d, size %d bytes", errMalformed, f.kind, len(b))
 	}
 	return f, nil
 }

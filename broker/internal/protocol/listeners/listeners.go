@@ -79,7 +79,7 @@ func (c Config) endpoints() (all []endpoint) {
 
 // Check returns the problems of c.
 func (c Config) Check() error {
-	_, err := ParseProxies(c.ProxyFrom)
+	_, err := parseProxies(c.ProxyFrom)
 	errs := []error{setting.AboutFlag("proxy-from", err)}
 	refuse := func(flag, format string, args ...any) { errs = append(errs, setting.Errorf(flag, format, args...)) }
 	for _, e := range c.endpoints() {
@@ -118,7 +118,7 @@ type listener struct {
 // Open binds all addresses. Those with TLS need certificates. A failure to bind the Prometheus address
 // is only logged, since another broker on this machine often holds that address.
 func Open(c Config, secure Certificates) (*Set, error) {
-	proxies, err := ParseProxies(c.ProxyFrom)
+	proxies, err := parseProxies(c.ProxyFrom)
 	if err != nil {
 		return nil, err
 	}

@@ -13,8 +13,8 @@ import (
 // headerTime is how long a proxy may take to send its header.
 const headerTime = 10 * time.Second
 
-// ParseProxies parses IP addresses and networks.
-func ParseProxies(texts []string) (networks []netip.Prefix, _ error) {
+// parseProxies parses IP addresses and networks.
+func parseProxies(texts []string) (networks []netip.Prefix, _ error) {
 	for _, text := range texts {
 		network, err := netip.ParsePrefix(text)
 		if ip, ipErr := netip.ParseAddr(text); ipErr == nil {

@@ -78,14 +78,14 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 	return s.sendPieces(to, m, chunks.Run{Place: r.At.Place, Data: found.Data})
 }
 
-// GapError is a reader's error at messages that no running replica has.
-type GapError struct {
+// gapError is a reader's error at messages that no running replica has.
+type gapError struct {
 	Next uint64 // the offset after these messages
 }
 
-func (e *GapError) Error() string {
+func (e *gapError) Error() string {
 	return fmt.Sprintf("the stream has a gap before offset %d", e.Next)
 }
 
 // NextOffset returns the offset at which a reader can continue.
-func (e *GapError) NextOffset() uint64 { return e.Next }
+func (e *gapError) NextOffset() uint64 { return e.Next }

@@ -93,7 +93,7 @@ func (r *StreamReader) Await(ctx context.Context) error {
 // Read returns the next chunks, in the buffer unless that is too small. It returns none if it would have to wait
 // for a publish, or if another broker has failed to answer. Some of the chunks may be those of a jump.
 //
-// Errors: *streamfiles.Damage or *GapError, if only a replica that can't be reached may have the next chunk.
+// Errors: *streamfiles.Damage or *gapError, if only a replica that can't be reached may have the next chunk.
 func (r *StreamReader) Read(ctx context.Context, buffer []byte) ([]byte, error) {
 	run, err := r.read(ctx, buffer)
 	for err == nil && isRestoredGap(run.Data) {
@@ -158,7 +158,7 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 // gapOfAll returns the result of readRemote if that is a gap, and each other replica has had its turn. Otherwise it
 // returns nil, so that the reader tries again.
 func (r *StreamReader) gapOfAll(failure error) error {
-	if _, isGap := errors.AsType[*GapError](failure); !isGap {
+	if _, isGap := errors.AsType[*gapError](failure); !isGap {
 		return nil
 	}
 	r.gaps++
@@ -196,7 +196,7 @@ func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, req
 		return chunks.Run{}, fmt.Errorf("%s: %w", from, err)
 	}
 	if gap, isGap := a.Last.Gap(chunks.Edge{}); isGap {
-		return chunks.Run{}, fmt.Errorf("%s: %w", from, &GapError{gap.To.Offset})
+		return chunks.Run{}, fmt.Errorf("%s: %w", from, &gapError{gap.To.Offset})
 	}
 	run := a.Last.Run(a.Bytes)
 	if len(run.Data) > 0 {

@@ -16,8 +16,8 @@ import (
 // ErrOtherEpoch is returned if the group lacks a moving queue, or has it from another move.
 var ErrOtherEpoch = errors.New("the group doesn't have the queue in this move's epoch")
 
-// ErrInherited is returned for a queue that can't move yet: see queue.Moving.HasInheritedRoom.
-var ErrInherited = errors.New("the queue has a length limit, and still has messages from before the promotion of this site")
+// errInherited is returned for a queue that can't move yet: see queue.Moving.HasInheritedRoom.
+var errInherited = errors.New("the queue has a length limit, and still has messages from before the promotion of this site")
 
 // Moves owns the leader's part in moving a queue to or from this group: see package grouping. Any goroutine may call
 // its exported methods. They fail as those of Operator do, or with queue.ErrNoQueue.
@@ -40,12 +40,12 @@ func (ms *Moves) read(ctx context.Context, q entry.QueueID, f func(queue.Moving)
 	})
 }
 
-// IDs returns queue.Moving.IDs, or fails with ErrInherited.
+// IDs returns queue.Moving.IDs, or fails with errInherited.
 func (ms *Moves) IDs(ctx context.Context, q entry.QueueID) (ids []entry.Range, err error) {
 	mustStay := false
 	err = ms.read(ctx, q, func(moving queue.Moving) { ids, mustStay = moving.IDs(), moving.HasInheritedRoom() })
 	if mustStay {
-		return nil, ErrInherited
+		return nil, errInherited
 	}
 	return ids, err
 }

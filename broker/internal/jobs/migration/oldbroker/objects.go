@@ -61,8 +61,8 @@ func (q *Queue) IsBridged() bool {
 	return !q.record().IsTemporary() && (q.Type == "classic" || q.Type == "quorum") && !strings.HasPrefix(q.Name, delayPrefix)
 }
 
-// Setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.
-func (q *Queue) Setting(name string) any {
+// setting returns the queue's argument x-NAME, or else the policy's setting NAME, or else nil.
+func (q *Queue) setting(name string) any {
 	if value, ok := q.Arguments["x-"+name]; ok {
 		return value
 	}

@@ -153,8 +153,8 @@ func (s *survey) checkConsumers(f *findings) {
 
 // checkQueueSettings reports the settings with which a queue can drop or refuse messages.
 func (s *survey) checkQueueSettings(f *findings) {
-	isLimited := func(q *Queue) bool { return q.Setting("max-length") != nil || q.Setting("max-length-bytes") != nil }
-	dropsHead := func(q *Queue) bool { return q.Setting("overflow") == nil || q.Setting("overflow") == "drop-head" }
+	isLimited := func(q *Queue) bool { return q.setting("max-length") != nil || q.setting("max-length-bytes") != nil }
+	dropsHead := func(q *Queue) bool { return q.setting("overflow") == nil || q.setting("overflow") == "drop-head" }
 	f.about(s.bridged(func(q *Queue) bool { return isLimited(q) && dropsHead(q) }), warning, "length-limits",
 		"These queues drop their oldest messages when they are full. The messages of both sides together can exceed the limit.",
 		"Move the consumers before the publishers, or raise the limit in this cluster.")
@@ -163,10 +163,10 @@ func (s *survey) checkQueueSettings(f *findings) {
 		"Move the consumers before the publishers, or this cluster may refuse new messages.")
 	f.about(s.bridged(s.limitsDeliveries), note, "delivery-limits", "These queues have a delivery limit. From RabbitMQ 4.0 on, the default is 20. Each lost connection of the migration counts as a delivery.",
 		"Keep the network between both sides stable, and give the queues a dead-letter exchange.")
-	f.about(s.bridged(func(q *Queue) bool { return q.Setting("message-ttl") != nil }), note, "ttl",
+	f.about(s.bridged(func(q *Queue) bool { return q.setting("message-ttl") != nil }), note, "ttl",
 		"A message's TTL begins anew when the message passes. That also holds for the property expiration.",
 		"If one of these queues serves as a delay, expect delays of up to twice the TTL.")
-	f.about(s.bridged(func(q *Queue) bool { return q.Setting("expires") != nil }), note, "expiring-queues",
+	f.about(s.bridged(func(q *Queue) bool { return q.setting("expires") != nil }), note, "expiring-queues",
 		"These queues expire when nobody uses them. The migration counts as a use.", "Expect them to stay until after the finish.")
 	f.about(s.bridged(s.staysInMemory()), note, "transient-queues",
 		"These queues are not durable, and no policy in this cluster mirrors them. Their messages come, but are lost if the broker that holds them stops.",
@@ -177,7 +177,7 @@ func (s *survey) checkQueueSettings(f *findings) {
 
 // limitsDeliveries reports whether a queue has a delivery limit at the old broker.
 func (s *survey) limitsDeliveries(q *Queue) bool {
-	if limit := q.Setting("delivery-limit"); limit != nil {
+	if limit := q.setting("delivery-limit"); limit != nil {
 		return !strings.HasPrefix(fmt.Sprint(limit), "-")
 	}
 	return q.Type == "quorum" && IsRabbitMQ(s.old, 4, 0)

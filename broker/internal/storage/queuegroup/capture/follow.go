@@ -15,8 +15,8 @@ import (
 // maxLatecomers bounds the messages that arrive while a capture follows its group. Each takes 80 bytes.
 const maxLatecomers = 1 << 19
 
-// ErrLostTrack is returned when a capture could not take in all messages that arrived after its snapshot.
-var ErrLostTrack = errors.New("broker: the capture has missed new messages")
+// errLostTrack is returned when a capture could not take in all messages that arrived after its snapshot.
+var errLostTrack = errors.New("broker: the capture has missed new messages")
 
 // HasFollowers reports whether a capture still takes in new messages. If so, the caller must set
 // queue.Effects.ListPut before it applies an entry, so that the effects list the new messages for Applied.
@@ -55,7 +55,7 @@ func (s *Set) DropFollowers() {
 
 // Complete ends the time in which the capture takes in new messages. Only then may it be read.
 //
-// Errors: ErrLostTrack, or an error of raftgroup.Ask.
+// Errors: errLostTrack, or an error of raftgroup.Ask.
 func (c *Capture) Complete(ctx context.Context) error {
 	s := c.set
 	whole, err := raftgroup.Ask(ctx, s.replica.Loop, func() bool {
@@ -69,7 +69,7 @@ func (c *Capture) Complete(ctx context.Context) error {
 		return err
 	}
 	if !whole {
-		return ErrLostTrack
+		return errLostTrack
 	}
 	c.Include(&c.latecomers)
 	return nil
