@@ -107,6 +107,11 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 		}
 		return b.cluster.Elections.AwaitVote(ctx)
 	}
+	return reconcileAll(ctx, b)
+}
+
+// reconcileAll makes the registry agree with each durable group of a standalone broker.
+func reconcileAll(ctx context.Context, b *Broker) error {
 	for _, g := range b.groups.All() {
 		if g.Node() != nil {
 			if _, err := b.metadata.Reconciler.Reconcile(ctx, g, nil); err != nil {

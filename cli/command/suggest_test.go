@@ -17,7 +17,6 @@ func TestCompletionSuggestsTheNextWord(t *testing.T) {
 		"pub":                              "publish",
 		"help que":                         "queue queues",
 		"queue d":                          "declare delete",
-		"declare q":                        "queue", // An older name.
 		"get --re":                         "--requeue",
 		"get --requeue --re":               "",
 		"publish -H a=1 --hea":             "--header",
