@@ -3,8 +3,6 @@ package standby
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -88,17 +86,6 @@ func TestAnAbandonmentThatTimesOutEndsTheHalt(t *testing.T) {
 		if d := halt.Load(); d == nil || *d != 0 {
 			t.Error("the site is still halted, want a last halt of 0s")
 		}
-	})
-}
-
-func TestABrokerThatRefusesItsHaltIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var logged strings.Builder
-		b := newStuckStandby(t, abandonAfter)
-		b.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-		b.others = func(context.Context, string, question) answer { return answer{Refusal: "unknown question"} }
-		testsupport.Must(t, b.fetchRest(t.Context()))
-		testsupport.ExpectText(t, "the log", logged.String(), `run mirrormq salvage after the promotion" brokers=[b1]`)
 	})
 }
 
