@@ -24,6 +24,7 @@ func (w *writer) writeAndSync() (time.Duration, error) {
 	took, err := w.syncIfDue()
 	if err == nil && w.synced {
 		w.running.extend(&w.side, len(w.side.body))
+		w.parity.saveSoon()
 		err = w.log.syncedEnd.advance(w.end)
 	}
 	if err != nil {
@@ -71,6 +72,7 @@ func (w *writer) beginSegment(first uint64) error {
 	if err := w.openTail(path, 0); err != nil {
 		return err
 	}
+	w.parity.begin(first)
 	return w.log.files.SyncDirectory(w.log.mu.dir)
 }
 
@@ -102,6 +104,7 @@ func (w *writer) writeTail(from, to int) error {
 		if err != nil {
 			return err
 		}
+		w.parity.add(piece)
 	}
 	w.log.options.ObserveWrite(time.Since(began), int(w.written-start))
 	return nil
@@ -119,6 +122,8 @@ func (w *writer) sealTail() error {
 		return err
 	}
 	w.synced, w.syncedRecordDue = true, false
+	w.parity.save()
+	w.parity.close()
 	return w.tail.Close()
 }
 

@@ -23,8 +23,21 @@ func disguise(b []byte) {
 	flipBit(b)
 }
 
-// spoil harms an entry's payload.
+func dropParity(t *testing.T, dir string) {
+	paths, err := filepath.Glob(filepath.Join(dir, indexesName, parityPrefix+"*"))
+	testsupport.Must(t, err)
+	for _, path := range paths {
+		testsupport.Must(t, os.Remove(path))
+	}
+}
+
+// spoil harms an entry's payload, and removes the parity.
 func spoil(t *testing.T, l *Log, index uint64, harm func([]byte)) {
+	dropParity(t, l.dir)
+	spoilWithParity(t, l, index, harm)
+}
+
+func spoilWithParity(t *testing.T, l *Log, index uint64, harm func([]byte)) {
 	at, err := l.locate(1, index)
 	testsupport.Must(t, err)
 	content := mustRead(t, at.file.path)
@@ -53,6 +66,7 @@ func TestOpenCorrectsAFlippedBitInEachByteOfASegment(t *testing.T) {
 	for k := range len(whole) - syncedBytes {
 		b := bytes.Clone(whole)
 		b[k] ^= 1 << (k % 8)
+		dropParity(t, dir)
 		mustWrite(t, tailFile(t, dir), b)
 		mustClose(t, mustOpen(t, dir, mends))
 		if !bytes.Equal(mustRead(t, tailFile(t, dir)), whole) {

@@ -1,21 +1,18 @@
 package log
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
-	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // This file handles a damaged entry of an open log. The log reports it to Options.OnDamage. The owner then calls Replace
-// with another broker's copy, or Correct. If both fail, it calls SetAside, and releases the entry. holes.go handles the
-// damage that Open finds.
+// with another broker's copy, or Correct. If both fail, it calls SetAside, and then releases the entry, or replaces it by
+// a thin one with what Remains has. holes.go handles the damage that Open finds.
 
 // damagedName is the directory that keeps damaged bytes. The log never reads or removes them.
 const damagedName = "damaged"
@@ -47,36 +44,30 @@ func (l *Log) IsCommitted(id entry.GroupID, index uint64) bool {
 
 // suspect is an entry's record as the disk has it now. Unreadable sectors are zeros.
 type suspect struct {
-	at     located
-	bytes  []byte
-	damage error // nil if the record is intact
+	at      located
+	bytes   []byte
+	isWhole bool  // the disk has supplied all bytes
+	damage  error // nil if the record is intact
 }
 
 // examine reads an entry's record again. REQUIRES: compacting held, so that the record stays in its place.
-func (l *Log) examine(id entry.GroupID, index uint64) (suspect, error) {
-	at, err := l.locate(id, index)
-	if err != nil {
+func (l *Log) examine(id entry.GroupID, index uint64) (s suspect, err error) {
+	if s.at, err = l.locate(id, index); err != nil {
 		return suspect{}, err
 	}
-	f, err := files.Open(l.files, at.file.path)
-	if err != nil {
+	if s.bytes, s.isWhole, err = readAround(l.files, s.at.file.path, int64(s.at.offset), int64(s.at.size)); err != nil {
 		return suspect{}, err
 	}
-	defer func() { _ = f.Close() }() // read-only
-	s := suspect{at: at, bytes: make([]byte, at.size)}
-	in := baddisk.Reader{File: f}
-	if _, err := in.ReadAt(s.bytes, int64(at.offset)); err != nil && !errors.Is(err, io.EOF) {
-		return suspect{}, err
-	}
-	_, _, s.damage = verify(s.bytes, id, index, at)
-	if s.damage == nil && in.Unreadable > 0 {
-		s.damage = &DamagedError{File: at.file.path, Offset: int64(at.offset), Reason: "a sector is unreadable"}
+	s.bytes = append(s.bytes, make([]byte, int(s.at.size)-len(s.bytes))...)
+	_, _, s.damage = verify(s.bytes, id, index, s.at)
+	if s.damage == nil && !s.isWhole {
+		s.damage = &DamagedError{File: s.at.file.path, Offset: int64(s.at.offset), Reason: "a sector is unreadable"}
 	}
 	return s, nil
 }
 
-// Correct undoes a single flipped bit in an entry's record. It returns nil if the entry can be read afterwards, and a
-// *DamagedError if the damage is larger, or if nothing confirms the correction: see correct.go.
+// Correct restores an entry's record from the parity, or undoes a single flipped bit in it. It returns nil if the entry
+// can be read afterwards, and a *DamagedError if the damage is too large for both: see parity.go and correct.go.
 func (l *Log) Correct(id entry.GroupID, index uint64) error {
 	defer l.compactor.trigger()
 	l.compactor.compacting.Lock()
@@ -86,42 +77,58 @@ func (l *Log) Correct(id entry.GroupID, index uint64) error {
 	if err != nil || s.damage == nil {
 		return err
 	}
-	corrected := bytes.Clone(s.bytes)
-	guessRecord(corrected, s.at.file.first, int64(s.at.offset))
+	corrected, err := l.guess(id, index, s.at)
+	if err != nil {
+		return err
+	}
 	r, payload, err := verify(corrected, id, index, s.at)
 	if err != nil {
 		return s.damage
 	}
-	image, err := readImage(l.files, s.at.file)
-	if err != nil {
-		return err
+	l.options.Logger.Warn("corrected damage in the log: check the disk", "damage", s.damage)
+	if !s.isWhole { // Only a new place helps.
+		return l.rewrite(liveRecord{record: r, from: s.at.place, payload: payload})
 	}
-	if !image.accept(corrected, int(s.at.offset)) {
-		return s.damage
-	}
-	l.options.Logger.Warn("corrected a flipped bit in the log: check the disk", "damage", s.damage)
-	for k := range corrected {
-		if corrected[k] != s.bytes[k] {
-			return patchFile(l.files, s.at.file.path, int64(s.at.offset)+int64(k), corrected[k])
-		}
-	}
-	// The bytes are right, so the unreadable sector held zeros. Only a new place helps.
-	return l.rewrite(liveRecord{record: r, from: s.at.place, payload: payload})
+	return patchFile(l.files, s.at.file.path, int64(s.at.offset), s.bytes, corrected)
 }
 
-// patchFile durably changes one byte of a file.
-func patchFile(system files.System, path string, offset int64, b byte) error {
+// guess returns a damaged record's bytes as far as it can correct them. They are right if their checksum is.
+func (l *Log) guess(id entry.GroupID, index uint64, at located) ([]byte, error) {
+	stripes, offset, err := l.restore(at)
+	if err != nil {
+		return nil, err
+	}
+	b := stripes.Bytes[offset:][:at.size]
+	if _, _, err := verify(b, id, index, at); err == nil || !guessRecord(b, at.file.first, int64(at.offset)) {
+		return b, nil
+	}
+	image, err := readImage(l.files, at.file)
+	if err != nil || !image.accept(b, int(at.offset)) {
+		return nil, err
+	}
+	return b, nil
+}
+
+// patchFile durably changes the bytes at an offset of a file. It leaves out those at both ends that are right already.
+func patchFile(system files.System, path string, offset int64, wrong, right []byte) error {
+	from, to := 0, len(right)
+	for from < to && wrong[from] == right[from] {
+		from++
+	}
+	for from < to && wrong[to-1] == right[to-1] {
+		to--
+	}
 	f, err := system.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	if _, err = f.WriteAt([]byte{b}, offset); err == nil {
+	if _, err = f.WriteAt(right[from:to], offset+int64(from)); err == nil {
 		err = f.SyncData()
 	}
 	return errors.Join(err, f.Close())
 }
 
-// Replace stores another broker's copy of a damaged entry.
+// Replace stores a good copy of a damaged entry.
 // REQUIRES: the entry is committed, or has the same term. It is thin only at or below the floor.
 func (l *Log) Replace(id entry.GroupID, e Entry) error {
 	if err := checkEntry(id, &e); err != nil {
@@ -138,7 +145,7 @@ func (l *Log) Replace(id entry.GroupID, e Entry) error {
 	if term, err := l.Term(id, e.Index); err == nil && term != e.Term {
 		return s.damage
 	}
-	l.options.Logger.Warn("repaired the log from another replica: check the disk", "damage", s.damage)
+	l.options.Logger.Warn("replaced a damaged entry of the log: check the disk", "damage", s.damage)
 	r := record{entryKind: e.Kind, group: id, term: e.Term, index: e.Index}
 	return l.rewrite(liveRecord{record: r, from: s.at.place, payload: e.Payload})
 }
@@ -168,7 +175,8 @@ func (l *Log) SetAside(id entry.GroupID, index uint64) (path string, err error) 
 			return "", err
 		}
 	}
-	path, err = keepDamaged(l.files, l.dir, fmt.Sprintf("group-%d-entry-%d", id, index), s.bytes)
+	name := fmt.Sprintf("group-%d-entry-%d-in-%d", id, index, s.at.file.first) // A replaced entry can be damaged again.
+	path, err = keepDamaged(l.files, l.dir, name, s.bytes)
 	if err != nil {
 		return "", err
 	}

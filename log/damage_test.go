@@ -122,6 +122,7 @@ func TestCompactionWaitsUntilADamagedEntryIsSetAside(t *testing.T) {
 		defer mustClose(t, l)
 		fill(t, l, 1, 1, 1, 100, 1000)
 		mustCheckpoint(t, l, 1, 1, 100, "state")
+		dropParity(t, l.dir)
 		at, _ := l.locate(1, 1)
 		content := mustRead(t, at.file.path)
 		clear(content[at.offset+100:][:100])

@@ -40,6 +40,7 @@
 //	DIR/wal/spare-start*, spare-release*          room reserved for a full disk (reserve.go)
 //	DIR/index/%020d                               side index of the sealed segment of that name
 //	DIR/index/newest                              running index: the synced records of the newest segment
+//	DIR/index/parity-%020d                        parity of the segment of that name (parity.go)
 //	DIR/checkpoints/GROUP-INDEX-TERM.checkpoint   a group's state at a position
 //
 // # Record
@@ -151,10 +152,10 @@
 // Open does not read the payloads of sealed segments. Damage to those payloads is found by Read,
 // by compaction or by Verify.
 //
-// An owner that sets Options.OnDamage gets more. Open then corrects a flipped bit (correct.go). It restores
-// the records that the running index lists, and seals the segment if some of their entries stay damaged. A log that has
-// no other copy also goes on without unlisted records (holes.go). An open log lets its owner replace, correct or set
-// aside a damaged entry (damage.go).
+// An owner that sets Options.OnDamage gets more. Open then restores damaged sectors (parity.go), and corrects a
+// flipped bit that no parity covers (correct.go). It restores the records that the running index lists, and seals the
+// segment if some of their entries stay damaged. A log that has no other copy also goes on without unlisted records
+// (holes.go). An open log lets its owner replace, correct or set aside a damaged entry (damage.go).
 //
 // Open reads from the page cache, which after a failed fsync may hold data that the disk lacks. So
 // unless the log was closed cleanly, Open copies the newest segment to a new file. It syncs and

@@ -70,6 +70,7 @@ func (w *writer) endBackgroundSync(s backgroundSync) {
 	}
 	if s.upto == w.written {
 		w.synced, w.syncedRecordDue = true, true
+		w.parity.saveSoon()
 	}
 	w.log.counters.fsyncs.Add(1)
 	w.log.options.Observe(s.took, 0)

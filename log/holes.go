@@ -16,8 +16,8 @@ import (
 )
 
 // This file mends a segment that Open must read, because it has no side index. The running index usually lists its
-// records (running_index.go). Any other damage that correct.go can't undo is a hole: nobody knows which records it had.
-// Only a log with Options.Alone accepts a hole:
+// records (running_index.go). Any other damage that parity.go and correct.go can't undo is a hole: nobody knows which
+// records it had. Only a log with Options.Alone accepts a hole:
 //
 //  1. Open copies the segment to the directory "damaged", and lists the hole in the file "holes".
 //  2. It replaces the segment by one with void records in the hole. All other records keep their places.
@@ -113,7 +113,7 @@ func (r *recovery) mend(failure error) error {
 	if err := r.keepHoles(m, original); err != nil {
 		return errors.Join(failure, err)
 	}
-	r.logger.Warn("mended a segment of the log: check the disk", "damage", failure, "corrected bits", m.corrected,
+	r.logger.Warn("mended a segment of the log: check the disk", "damage", failure, "corrected records", m.corrected,
 		"restored records", m.restored, "damaged entries", m.damaged, "holes", len(m.holes))
 	path := filepath.Join(r.catalog.dir, rewrittenName)
 	if err := writeSynced(r.files, path, m.content); err != nil {
@@ -140,6 +140,7 @@ func (r *recovery) readForMending(s *segment) (*mending, error) {
 	running, _ := files.ReadFile(r.files, filepath.Join(r.indexDir(), runningIndexName)) // An unreadable file lists nothing.
 	m.listed = decodeRunningIndex(running, runningSeed(r.incarnation, s.first))
 	m.segmentImage, err = readImage(r.files, s)
+	m.byParity = r.restoredSegment(m.segmentImage)
 	return m, err
 }
 
@@ -169,7 +170,8 @@ type mending struct {
 	segmentImage
 	end      uint64 // the sequence after the segment's last record; for the newest segment a lower bound
 	isNewest bool
-	listed   []record // the first records, from the running index
+	listed   []record     // the first records, from the running index
+	byParity segmentImage // the content with the sectors that the parity restores
 
 	valid     uint64 // the number of valid or listed records so far
 	corrected int
@@ -183,6 +185,7 @@ type span struct{ from, to, records int }
 
 // mend reports whether it has changed something for the better. A segment without any valid record is no case for it.
 func (m *mending) mend() bool {
+	m.content = append(m.content, make([]byte, max(len(m.byParity.content)-len(m.content), 0))...)
 	at := m.mendListed()
 	for at < len(m.content) {
 		if _, next := m.recordAt(at); next > 0 {
@@ -190,7 +193,7 @@ func (m *mending) mend() bool {
 			at = next
 			continue
 		}
-		if m.correctAt(at) {
+		if m.repairAt(at) {
 			m.corrected++
 			continue
 		}
@@ -207,6 +210,17 @@ func (m *mending) mend() bool {
 	}
 	m.fillHoles()
 	return m.corrected+m.restored+m.damaged > 0 || len(m.holes) > 0 || m.wasUnreadable
+}
+
+// repairAt makes the invalid record at an offset valid, if the parity has it or only a bit has flipped.
+func (m *mending) repairAt(at int) bool {
+	if at < len(m.byParity.content) {
+		if _, next := m.byParity.recordAt(at); next > 0 {
+			copy(m.content[at:next], m.byParity.content[at:next])
+			return true
+		}
+	}
+	return m.correctAt(at)
 }
 
 // sequence returns the lowest sequence number that the next record can have.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/tidwall/wal"
@@ -124,6 +125,8 @@ func (l *Log) start(r *recovery) error {
 		w.running = openRunningIndex(l.options, r.indexDir(), l.incarnation)
 		w.running.extend(&w.side, len(w.side.body))
 	}
+	w.parity.log = l
+	w.parity.resume(tail, w.tail)
 	for _, g := range r.catalog.groups {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard
 	}
@@ -168,6 +171,11 @@ func checkWithLibrary(system files.System, tail *segment) error {
 // listSegments returns the sequence numbers in the names of a directory's segment files, in
 // ascending order. It ignores files with other names.
 func listSegments(system files.System, dir string) ([]uint64, error) {
+	return listPrefixed(system, dir, "")
+}
+
+// listPrefixed is like listSegments, for the files whose names have a prefix before that of a segment.
+func listPrefixed(system files.System, dir, prefix string) ([]uint64, error) {
 	names, err := system.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -176,8 +184,8 @@ func listSegments(system files.System, dir string) ([]uint64, error) {
 	}
 	var firsts []uint64
 	for _, n := range names {
-		first, err := strconv.ParseUint(n.Name(), 10, 64)
-		if err == nil && first > 0 && n.Name() == segmentName(first) {
+		first, err := strconv.ParseUint(strings.TrimPrefix(n.Name(), prefix), 10, 64)
+		if err == nil && first > 0 && n.Name() == prefix+segmentName(first) {
 			firsts = append(firsts, first)
 		}
 	}

@@ -70,8 +70,8 @@ type Options struct {
 	// instead of creating one.
 	MustExist bool
 	// OnDamage, if set, says that the owner mends damage (damage.go). It is called on any goroutine with each entry whose
-	// read finds damage, and must not block. Compaction then waits at such an entry. The log also writes second
-	// checksums and the running index, with which Open mends the newest segment (correct.go, running_index.go).
+	// read finds damage, and must not block. Compaction then waits at such an entry. The log also writes parity,
+	// second checksums and the running index, which its repairs need (parity.go, correct.go, running_index.go).
 	OnDamage func(id entry.GroupID, index uint64)
 	// Alone says that no other log has these entries, or counts on this log's votes. With OnDamage, Open then goes on
 	// without the records that it can't read: see Log.Holes.

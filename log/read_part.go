@@ -10,8 +10,8 @@ import (
 
 // A record has one checksum, so Read must read a whole entry to return one message. That is too slow
 // if small messages are read in random order from large entries, as delayed messages are. So ReadPart
-// verifies a record once, and keeps a checksum for each block of the record in memory. Checksums in
-// the file would need a new format, and every append would pay for them.
+// verifies a record once, and keeps a checksum for each block of the record in memory. The parity
+// has such checksums too, but may be absent, and would take a second read.
 
 const (
 	// partBlock is the number of bytes that one checksum of ReadPart covers.

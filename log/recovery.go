@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -230,18 +229,27 @@ func unlinkSegments(system files.System, dir, indexDir string, segments []*segme
 
 func unlinkIndexes(system files.System, indexDir string, segments []*segment) error {
 	for _, s := range segments {
-		if err := system.Remove(sideIndexPath(indexDir, s.first)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := unlinkIndexesOf(system, indexDir, s.first); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// removeOrphans removes the side indexes of segments that no longer exist.
+// unlinkIndexesOf removes the side index and the parity of a segment.
+func unlinkIndexesOf(system files.System, indexDir string, first uint64) error {
+	return errors.Join(ignoreMissing(system.Remove(sideIndexPath(indexDir, first))), ignoreMissing(system.Remove(parityPath(indexDir, first))))
+}
+
+// removeOrphans removes the side indexes and the parity of segments that no longer exist.
 func (r *recovery) removeOrphans(segments, indexes []uint64) error {
-	for _, first := range indexes {
+	parities, err := listPrefixed(r.files, r.indexDir(), parityPrefix)
+	if err != nil {
+		return err
+	}
+	for _, first := range slices.Concat(indexes, parities) {
 		if _, found := slices.BinarySearch(segments, first); !found {
-			if err := r.files.Remove(sideIndexPath(r.indexDir(), first)); err != nil {
+			if err := unlinkIndexesOf(r.files, r.indexDir(), first); err != nil {
 				return err
 			}
 		}

@@ -132,7 +132,7 @@ func (m *mending) mendListed() (end int) {
 	for _, r := range invalid {
 		switch {
 		case !r.isEntry():
-		case m.correctAt(r.start()):
+		case m.repairAt(r.start()):
 			m.corrected++
 		default:
 			m.damaged++

@@ -23,6 +23,7 @@ func killedLog(t *testing.T) (dir string, segment []byte) {
 	}
 	dir = t.TempDir()
 	copyTree(t, running, dir)
+	dropParity(t, dir)
 	segment = mustRead(t, tailFile(t, dir))[:l.writer.written]
 	mustWrite(t, tailFile(t, dir), segment)
 	return dir, segment

@@ -29,6 +29,7 @@ type writer struct {
 
 	side         sideIndex // side index of the newest segment
 	running      runningIndex
+	parity       parityWriter
 	batch        batch
 	usualBatch   int // moving average of the written batches' sizes
 	staged       []staged
@@ -90,6 +91,7 @@ func (w *writer) do(t *task) error {
 func (w *writer) run() {
 	defer close(w.done)
 	defer w.running.close()
+	defer w.parity.close()
 	var tick <-chan time.Time
 	if w.log.options.Fsync == Interval {
 		ticker := time.NewTicker(w.log.options.FsyncInterval)
@@ -124,6 +126,11 @@ func (w *writer) run() {
 			w.endBackgroundSync(s)
 		case <-w.syncDue:
 			w.syncDue = nil
+		case <-w.parity.due:
+			w.parity.due = nil
+			if w.synced { // Otherwise the next fsync sets the timer again.
+				w.parity.save()
+			}
 		case t = <-w.tasks:
 			items, _ = w.log.queue.take(spare[:0])
 			w.commitAll(items, t)

@@ -92,7 +92,7 @@ func (m *Machine) applyOp(ordinal int, op *Op, fx *Effects) error {
 	case Trim:
 		m.streams.trimAll(fx)
 	case Discard:
-		applyDiscard(m, op.Number, fx)
+		applyDiscard(m, op, fx)
 	case WallClock:
 		m.streams.skew = op.skew
 	case Create:

@@ -155,7 +155,7 @@ const (
 	BodySizes Kind = 69
 	// Keep marks dead messages that wait for another attempt to dead-letter them. See death.go.
 	Keep Kind = 70
-	// Discard removes the messages of a damaged entry from all queues. See damage.go.
+	// Discard removes the lost messages of a damaged entry from all queues. See damage.go.
 	Discard Kind = 71
 )
 

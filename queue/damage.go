@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -10,12 +12,28 @@ import (
 // This file lets a group go on after a disk has damaged an entry that no replica can supply. If the entry was applied, the
 // state knows its messages, and the op Discard removes them. Otherwise a Tail applies the entries after it.
 //
-//	Discard  71 | 0(8) | index of the damaged entry(v)
+//	Discard  71 | 0(8) | index of the damaged entry(v) | ranges
+//
+// Each range holds one Ref.Offset, of a message that stays. They ascend.
 
-// AppendDiscard appends an op that removes an entry's messages from all queues, wherever they are in their delivery. It
+// Damage names the messages of an entry that are lost.
+type Damage struct {
+	Index uint64
+	Sound []entry.Ref // the messages that stay, by ascending offset
+}
+
+func (d Damage) spared() []entry.Range {
+	offsets := make([]entry.Range, len(d.Sound))
+	for i, ref := range d.Sound {
+		offsets[i] = entry.Range{First: entry.MessageID(ref.Offset), Last: entry.MessageID(ref.Offset)}
+	}
+	return offsets
+}
+
+// AppendDiscard appends an op that removes the lost messages from all queues, wherever they are in their delivery. It
 // needs format level 8.
-func AppendDiscard(dst []byte, index uint64) []byte {
-	return binary.AppendUvarint(appendOp(dst, Discard, 0), index)
+func AppendDiscard(dst []byte, d Damage) []byte {
+	return appendRanges(binary.AppendUvarint(appendOp(dst, Discard, 0), d.Index), d.spared())
 }
 
 // Holder is a queue with messages in one entry.
@@ -27,7 +45,15 @@ type Holder struct {
 
 // HoldersOf returns the messages that an op Discard would remove now, by ascending queue. It leaves out frozen queues,
 // which must not change until their move has ended. O(messages of the group).
-func HoldersOf(m *Machine, index uint64) (holders []Holder) {
+func HoldersOf(m *Machine, d Damage) []Holder { return holdersOf(m, d.Index, d.spared()) }
+
+func holdersOf(m *Machine, index uint64, spared []entry.Range) (holders []Holder) {
+	isSpared := func(r record) bool {
+		_, found := slices.BinarySearchFunc(spared, entry.MessageID(r.offset), func(s entry.Range, offset entry.MessageID) int {
+			return cmp.Compare(s.First, offset)
+		})
+		return found
+	}
 	for _, id := range m.queues.sortedIDs() {
 		q := m.queues.find(id)
 		if q.fence.frozen {
@@ -35,7 +61,7 @@ func HoldersOf(m *Machine, index uint64) (holders []Holder) {
 		}
 		h := Holder{Queue: id, Vhost: q.settings.Vhost, Name: q.settings.Name}
 		add := func(message uint64, r record) bool {
-			if r.index() == index {
+			if r.index() == index && !isSpared(r) {
 				h.IDs = entry.AppendID(h.IDs, entry.MessageID(message))
 			}
 			return true
@@ -51,8 +77,8 @@ func HoldersOf(m *Machine, index uint64) (holders []Holder) {
 	return holders
 }
 
-func applyDiscard(m *Machine, index uint64, fx *Effects) {
-	for _, h := range HoldersOf(m, index) {
+func applyDiscard(m *Machine, op *Op, fx *Effects) {
+	for _, h := range holdersOf(m, op.Number, op.Ranges) {
 		q := m.queues.find(h.Queue)
 		for _, r := range h.IDs {
 			fx.Losses.damaged(q, r)

@@ -33,7 +33,7 @@ var errBatch = fmt.Errorf("%w batch", ErrMalformed)
 //	ClaimProducer, AppendClaimed                        identifies the client that claims a producer's name
 //	DeleteOwn                                           a count of messages
 //	Annotate                                            the message's id
-//	Discard                                             the index of a log entry
+//	Discard                                             the index of a log entry; Ranges holds offsets in it
 type Op struct {
 	Kind   Kind
 	Queue  entry.QueueID // all kinds except enqueues and session ops
@@ -401,8 +401,10 @@ func (b *Batch) readQueueOp(op *Op) {
 		op.Number, op.annotations = r.Uvarint(), readAnnotations(r)
 	case BodySizes:
 		op.sizes = readBodySizes(r)
-	case DeleteOwn, Discard:
+	case DeleteOwn:
 		op.Number = r.Uvarint()
+	case Discard:
+		op.Number, op.Ranges = r.Uvarint(), b.readRanges()
 	case Depart, Abandon, Seal, Unseal, InEpoch, Vacate, Freeze:
 		op.Number = r.Uint64()
 	case Copy:

@@ -100,6 +100,17 @@ func (r *References) Changed(since Examined, upto uint64) iter.Seq[[]entry.Ref] 
 	}
 }
 
+// Of returns the remaining messages of one entry, as Changed does. O(messages).
+func (r *References) Of(index uint64) (refs []entry.Ref) {
+	if count, found := r.counts.find(index); found {
+		r.collect(map[uint64][]entry.Ref{index: make([]entry.Ref, 0, count)}, func(all []entry.Ref) bool {
+			refs = all
+			return true
+		})
+	}
+	return refs
+}
+
 // collect fills the lists of the wanted entries, and yields them. It returns false if yield does.
 func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.Ref) bool) bool {
 	if len(wanted) == 0 {
@@ -136,7 +147,13 @@ func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.R
 // thinned before. The copy keeps a short head with the batch's first session, so that FirstSession can still tell
 // which session submitted the entry.
 func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
-	head := payload
+	return ThinDamaged(payload, len(payload), keep)
+}
+
+// ThinDamaged is like ThinPayload, but relies only on the given messages and on the payload's first bytes. If those
+// lack the first session, the copy has none.
+func ThinDamaged(payload []byte, soundBytes int, keep []entry.Ref) ([]byte, error) {
+	head := payload[:soundBytes]
 	if entry.IsThin(payload) {
 		d, err := entry.DirectoryOf(payload)
 		if err != nil {

@@ -16,6 +16,12 @@ var damageShare = flag.Int("damage.every", 0, "play one in so many cases of dama
 // image is the content of a disk, by path.
 type image map[string][]byte
 
+func (m image) withoutParity() image {
+	disk := maps.Clone(m)
+	maps.DeleteFunc(disk, func(file string, _ []byte) bool { return matches("log/index/parity-*", file) })
+	return disk
+}
+
 // fileKind selects files of one kind from an image.
 type fileKind struct {
 	name    string
@@ -137,6 +143,9 @@ func (c damageCase) isWorst() bool {
 // preallocated bytes follow.
 func (c damageCase) apply(whole image, lastMessage string) image {
 	disk := maps.Clone(whole)
+	if c.isBehind && c.kind.name == "newest segment" { // The parity would hide a wrong vote.
+		disk = whole.withoutParity()
+	}
 	for _, file := range c.kind.pick(c.kind.of(disk)) {
 		used := len(disk[file])
 		if at := bytes.Index(disk[file], []byte(lastMessage)); at >= 0 {

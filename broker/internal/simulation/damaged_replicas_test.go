@@ -14,8 +14,9 @@ import (
 )
 
 // garble returns a copy of a disk with garbage in the log, from a distance before the last place that has a text.
+// The copy has no parity, so only another broker can repair it.
 func garble(t *testing.T, whole image, text string, before, length int) image {
-	disk := maps.Clone(whole)
+	disk := whole.withoutParity()
 	for _, file := range slices.Backward(fileKinds[0].of(disk)) {
 		at := bytes.LastIndex(disk[file], []byte(text))
 		if at < 0 {

@@ -33,6 +33,7 @@ func (l loss) inflict(t *testing.T, running string, sealed bool) (data string) {
 		store := bt.ValueOf[*log.Log](t)(log.Open(filepath.Join(data, "log"), log.Options{}))
 		bt.Must(t, store.Seal())
 		bt.Must(t, store.Close())
+		dropParity(t, data)
 	} else {
 		bt.Must(t, os.RemoveAll(filepath.Join(data, "log", "index"))) // A loss of power can take the running index.
 	}

@@ -44,11 +44,18 @@ func publish(t *testing.T, b *broker.Broker, first, end int) {
 	}
 }
 
-// A harm changes the bytes that begin with a message's body.
+// A harm changes at most maxHarm bytes, which begin with a message's body.
 type harm func(fromBody []byte)
+
+const maxHarm = 48 << 10
 
 func flipBit(b []byte)    { b[20] ^= 4 }
 func zeroSector(b []byte) { clear(b[:512]) }
+
+// zeroMessages returns a harm that ends with the body of the given message.
+func zeroMessages(last int) harm {
+	return func(b []byte) { clear(b[:bytes.Index(b, body(last))+len(body(last))]) }
+}
 
 // disguised returns garbage that looks like one flipped bit to a CRC, which is blind to multiples of its polynomial.
 func disguised(polynomial uint64) harm {
@@ -62,8 +69,21 @@ func disguised(polynomial uint64) harm {
 
 const inLog, inStream = "log/wal/0*", "streams/*/*/*.segment"
 
-// spoil harms a message in one of a broker's files. It writes in place, so the broker may be running.
+// spoil is like spoilWithParity, for a log whose parity is lost, or that release 0.7.0 has written.
 func spoil(t *testing.T, data, pattern string, message int, h harm) {
+	t.Helper()
+	dropParity(t, data)
+	spoilWithParity(t, data, pattern, message, h)
+}
+
+func dropParity(t *testing.T, data string) {
+	for _, path := range bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "log", "index", "parity-*"))) {
+		bt.Must(t, os.Remove(path))
+	}
+}
+
+// spoilWithParity harms a message in one of a broker's files. It writes in place, so the broker may be running.
+func spoilWithParity(t *testing.T, data, pattern string, message int, h harm) {
 	t.Helper()
 	for _, path := range bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, pattern))) {
 		content := bt.ValueOf[[]byte](t)(os.ReadFile(path))
@@ -74,7 +94,7 @@ func spoil(t *testing.T, data, pattern string, message int, h harm) {
 		h(content[at:])
 		f := bt.ValueOf[*os.File](t)(os.OpenFile(path, os.O_WRONLY, 0))
 		defer f.Close()
-		bt.ValueOf[int](t)(f.WriteAt(content[at:at+512], int64(at)))
+		bt.ValueOf[int](t)(f.WriteAt(content[at:min(at+maxHarm, len(content))], int64(at)))
 		return
 	}
 	t.Fatalf("no file %s has the message %d", pattern, message)

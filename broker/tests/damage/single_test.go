@@ -21,31 +21,40 @@ import (
 )
 
 // moments are the ways in which a single broker can meet damage. Each returns a running broker, and its directory.
-var moments = map[string]func(*testing.T, harm) (*broker.Broker, string){
-	"while it runs": func(t *testing.T, h harm) (*broker.Broker, string) {
+var moments = map[string]func(t *testing.T, damage func(data string)) (*broker.Broker, string){
+	"while it runs": func(t *testing.T, damage func(string)) (*broker.Broker, string) {
 		data := stoppedWith(t, nil) // After a restart, no message is in memory.
 		b := bt.StartIn(t, data)
-		spoil(t, data, inLog, 60, h)
+		damage(data)
 		return b, data
 	},
-	"after a stop": func(t *testing.T, h harm) (*broker.Broker, string) {
+	"after a stop": func(t *testing.T, damage func(string)) (*broker.Broker, string) {
 		data := stoppedWith(t, nil)
-		spoil(t, data, inLog, 60, h)
+		damage(data)
 		return bt.StartIn(t, data), data
 	},
-	"above the checkpoint, in a sealed segment": func(t *testing.T, h harm) (*broker.Broker, string) {
+	"above the checkpoint, in a sealed segment": func(t *testing.T, damage func(string)) (*broker.Broker, string) {
 		data := stoppedWith(t, nil)
 		dropCheckpoints(t, data)
-		spoil(t, data, inLog, 60, h)
+		damage(data)
 		return bt.StartIn(t, data), data
 	},
-	"after a kill": func(t *testing.T, h harm) (*broker.Broker, string) {
+	"after a kill": func(t *testing.T, damage func(string)) (*broker.Broker, string) {
 		running := t.TempDir()
 		fill(t, bt.StartIn(t, running), nil)
 		data := bt.CrashCopy(t, running)
-		spoil(t, data, inLog, 60, h)
+		damage(data)
 		return bt.StartIn(t, data), data
 	},
+}
+
+// withoutParity and withParity harm message 60.
+func withoutParity(t *testing.T, h harm) func(string) {
+	return func(data string) { spoil(t, data, inLog, 60, h) }
+}
+
+func withParity(t *testing.T, h harm) func(string) {
+	return func(data string) { spoilWithParity(t, data, inLog, 60, h) }
 }
 
 func summaryOf(t *testing.T, saved []byte) *backupfile.Summary {
@@ -57,7 +66,7 @@ func TestAFlippedBitCostsNoMessage(t *testing.T) {
 	for name, meet := range moments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, _ := meet(t, flipBit)
+			b, _ := meet(t, withoutParity(t, flipBit))
 			if n := summaryOf(t, bt.BackupOf(t, b, "")).Messages; n != total {
 				t.Errorf("the backup has %d messages, want %d", n, total)
 			}
@@ -70,17 +79,17 @@ func TestGarbageThatLooksLikeAFlippedBitIsNeverDelivered(t *testing.T) {
 	for name, meet := range moments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, _ := meet(t, disguised(crc32.Castagnoli))
+			b, _ := meet(t, withoutParity(t, disguised(crc32.Castagnoli)))
 			expectQueue(t, b, allBut(60))
 		})
 	}
 }
 
-func TestAZeroedSectorCostsOnlyItsEntry(t *testing.T) {
+func TestWithoutParityAZeroedSectorCostsOnlyItsEntry(t *testing.T) {
 	for name, meet := range moments {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b, data := meet(t, zeroSector)
+			b, data := meet(t, withoutParity(t, zeroSector))
 			expect(t, b, "q", nil, allBut(60)[:100])
 			bt.StopBroker(t, b)
 			b = bt.StartIn(t, data)
@@ -103,7 +112,7 @@ type node struct {
 
 func TestDamagedMessagesAreCountedNamedAndKept(t *testing.T) {
 	t.Parallel()
-	b, _ := moments["while it runs"](t, zeroSector)
+	b, _ := moments["while it runs"](t, withoutParity(t, zeroSector))
 	c := bt.NewClient(t, b)
 	for _, i := range allBut(60)[:batch+2] { // No answer may say that the queue is empty.
 		d, ok, err := c.Get("q", true)
@@ -127,7 +136,7 @@ func TestDamagedMessagesAreCountedNamedAndKept(t *testing.T) {
 
 func TestABackupSavesAllThatIsSound(t *testing.T) {
 	t.Parallel()
-	b, _ := moments["while it runs"](t, zeroSector)
+	b, _ := moments["while it runs"](t, withoutParity(t, zeroSector))
 	saved := bt.BackupOf(t, b, "")
 	if left := summaryOf(t, saved).Damaged; len(left) != 1 || left[0].Name != "q" || left[0].Messages != batch {
 		t.Errorf("the backup says that it lacks %+v, want %d messages of q", left, batch)
@@ -181,7 +190,7 @@ func TestAStreamsReaderGetsAllSoundRecords(t *testing.T) {
 
 func TestAQueueMovesWithoutItsDamagedMessages(t *testing.T) {
 	t.Parallel()
-	b, _ := moments["while it runs"](t, zeroSector)
+	b, _ := moments["while it runs"](t, withoutParity(t, zeroSector))
 	other := 3 - bt.GroupOf(t, b, "q") // The broker has the groups 1 and 2.
 	bt.Request(t, b, bt.Guest, "POST", "cluster/move", fmt.Sprintf(`{"vhost": "/", "queue": "q", "group": %d}`, other), 200)
 	wait.For(t, "the move", func() bool { return bt.GroupOf(t, b, "q") == other })
@@ -209,7 +218,7 @@ func TestAFlippedBitInAStreamCostsNoMessage(t *testing.T) {
 
 func TestABackupNamesEarlierLosses(t *testing.T) {
 	t.Parallel()
-	b, _ := moments["while it runs"](t, zeroSector)
+	b, _ := moments["while it runs"](t, withoutParity(t, zeroSector))
 	expectQueue(t, b, allBut(60))
 	bt.NewClient(t, b).Declare("other", nil)
 	answer := bt.ValueOf[*http.Response](t)(http.Get("http://guest:guest@" + b.HTTPAddr().String() + "/api/backup"))

@@ -14,7 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
-// killedAfterConfirms returns a single broker's directory, as a kill after two confirms would leave it.
+// killedAfterConfirms returns a single broker's directory, as a kill after two confirms would leave it. The
+// parity doesn't cover those messages yet.
 func killedAfterConfirms(t *testing.T) string {
 	running, left := t.TempDir(), t.TempDir()
 	s := clitest.ServeAt(t, running)
@@ -24,6 +25,7 @@ func killedAfterConfirms(t *testing.T) string {
 	s.End(t)
 	testsupport.Must(t, os.RemoveAll(filepath.Join(running, "log")))
 	testsupport.Must(t, os.CopyFS(left, os.DirFS(running)))
+	testsupport.Must(t, os.Remove(filepath.Join(left, "log", "index", "parity-00000000000000000001")))
 	return left
 }
 

@@ -1,4 +1,4 @@
-// Package baddisk reads around the unreadable sectors of a file, and finds a flipped bit.
+// Package baddisk reads around the unreadable sectors of a file, restores them from parity, and finds a flipped bit.
 package baddisk
 
 import (

@@ -124,7 +124,7 @@ type spot struct {
 	offset int64
 }
 
-// flip inverts two bits of that byte, which no checksum can correct.
+// flip inverts two bits of that byte, which no checksum alone can correct.
 func (s *spot) flip() error {
 	f, err := os.OpenFile(s.file, os.O_RDWR, 0)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
@@ -107,9 +108,10 @@ type localBacklog struct {
 	taken   time.Time        // at or just after the moment from which the capture measures delays
 	next    queue.Backlogged // the next message; valid only if b.more is true
 	more    bool
-	index   uint64 // index of the log entry in b.payload
-	payload []byte // nil if its read has failed
-	damaged uint64 // index of the last entry that could not be mended
+	index   uint64          // index of the log entry in b.payload
+	payload []byte          // nil if its read has failed
+	damaged uint64          // index of the last entry that could not be mended
+	mended  map[uint64]bool // the entries that were mended, and may have lost messages since the capture
 	message backupfile.Message
 	keys    queue.SeenKeys
 	encoded []byte
@@ -222,20 +224,24 @@ func CopyOf(m *queue.Backlogged, taken time.Time) backupfile.Copy {
 	return c
 }
 
-// soundContent is like content, but has a damaged entry mended. If that fails, it returns neither content nor error.
+// soundContent is like content, but has a damaged entry mended. For a lost message, it returns neither content nor error.
 func (b *localBacklog) soundContent(ref entry.Ref) ([]byte, error) {
 	if ref.Index == b.damaged {
 		return nil, nil
 	}
 	content, err := b.content(ref)
-	if !errors.Is(err, log.ErrDamaged) {
-		return content, err
+	if errors.Is(err, log.ErrDamaged) {
+		if b.source.mended(b.source.Context, b.id, ref.Index, err) != nil {
+			b.damaged = ref.Index
+			return nil, b.source.Context.Err()
+		}
+		base.Put(&b.mended, ref.Index, true)
+		content, err = b.content(ref)
 	}
-	if b.source.mended(b.source.Context, b.id, ref.Index, err) != nil {
-		b.damaged = ref.Index
-		return nil, b.source.Context.Err()
+	if errors.Is(err, log.ErrNotFound) && b.mended[ref.Index] {
+		return nil, nil
 	}
-	return b.content(ref)
+	return content, err
 }
 
 // content returns a message's content. It reads whole entries while the messages come in log order.

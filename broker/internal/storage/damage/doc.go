@@ -1,14 +1,16 @@
-// Package damage makes a damaged entry of the log cost only its own messages, and nothing if a good copy exists.
+// Package damage makes damage to the log cost only the messages that it has hit, and nothing if it can be repaired.
 //
 // The log reports each damaged entry that a read meets (Suspects). The Mender then takes these steps, in the background
 // and for each reader that needs the entry:
 //
 //  1. It asks the group's other replicas for the entry, and stores the first good copy.
-//  2. If none sends one, it corrects a single flipped bit, if the log's second checksum confirms that.
+//  2. If none sends one, it lets the log correct the entry, with its parity or its second checksum.
 //  3. While a replica has not answered, it tries again. That replica may have the only good copy.
-//  4. Otherwise the entry is lost. The Mender copies its bytes to the log's directory "damaged". The group's leader
-//     names the entry's queues in a note beside them (Notes), and commits the op queue.Discard.
-//  5. A checkpoint lets the log drop the entry. A mirror that still lacks it gets the checkpoint instead.
+//  4. Otherwise the messages in the damaged sectors are lost, or all if the entry has no parity. The Mender copies the
+//     entry's bytes to the log's directory "damaged". The group's leader names the queues of those messages in a note
+//     beside them (Notes), and commits the op queue.Discard.
+//  5. A checkpoint lets the log drop the entry, or keep a thin one with the sound messages. A mirror that still lacks the
+//     entry gets the checkpoint instead.
 //
 // A replica that is asked in step 1 finds its own damage that way. So the leader learns of each lost entry.
 //

@@ -26,7 +26,7 @@ const (
 )
 
 // Unreadable returns the indexes of a group's damaged or missing entries above its checkpoint. It reads all those
-// entries, and corrects flipped bits.
+// entries, and corrects what it can.
 func Unreadable(l *log.Log, g entry.GroupID) (indexes []uint64, err error) {
 	first, last, known := l.Bounds(g)
 	if !known {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
@@ -14,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -28,12 +30,13 @@ const (
 )
 
 var (
-	errSetAside     = fmt.Errorf("%w: it was damaged, and is set aside", log.ErrNotFound)
-	errNoCopy       = errors.New("no replica has a good copy")
-	errLevel        = fmt.Errorf("no broker is asked for it until this one knows that the cluster has format level %d", topology.MendLevel)
-	errThin         = errors.New("another replica has only a part of the entry, which needs a checkpoint first")
-	errAwaitsReplay = errors.New("the replica has yet to apply the entry")
-	errAwaitsLeader = errors.New("the group's leader has yet to set the messages aside")
+	errSetAside         = fmt.Errorf("%w: it was damaged, and is set aside", log.ErrNotFound)
+	errNoCopy           = errors.New("no replica has a good copy")
+	errLevel            = fmt.Errorf("no broker is asked for it until this one knows that the cluster has format level %d", topology.MendLevel)
+	errThin             = errors.New("another replica has only a part of the entry, which needs a checkpoint first")
+	errAwaitsReplay     = errors.New("the replica has yet to apply the entry")
+	errAwaitsCheckpoint = errors.New("the entry's sound messages need a checkpoint first")
+	errAwaitsLeader     = errors.New("the group's leader has yet to set the messages aside")
 )
 
 // Config holds a Mender's dependencies. The Mender passes each damage that it can't mend at the cluster's format
@@ -97,7 +100,7 @@ func (m *Mender) Run(ctx context.Context) {
 // isOver reports whether an attempt has mended the entry, or has found it gone.
 func isOver(err error) bool { return err == nil || errors.Is(err, log.ErrNotFound) }
 
-// Mend makes a damaged entry readable, for a reader that needs it.
+// Mend makes a damaged entry readable, for a reader that needs it. The entry may then lack its damaged messages.
 //
 // Errors: log.ErrNotFound once no queue has the entry's messages; gateway.ErrBodyUnavailable if it takes too long.
 func (m *Mender) Mend(ctx context.Context, g entry.GroupID, index uint64) error {
@@ -185,8 +188,16 @@ func (m *Mender) setAside(ctx context.Context, k key) error {
 		return err
 	}
 	if k.group != entry.Topology {
-		if err := m.discard(ctx, k, kept); err != nil {
+		remains, err := m.Log.Remains(k.group, k.index)
+		if err != nil {
 			return err
+		}
+		sound, err := m.discard(ctx, k, kept, remains)
+		if err != nil {
+			return err
+		}
+		if len(sound) > 0 {
+			return m.keepOnly(k.group, remains, sound)
 		}
 	}
 	m.Checkpoint(k.group)
@@ -194,29 +205,58 @@ func (m *Mender) setAside(ctx context.Context, k key) error {
 	return errSetAside
 }
 
-// discard returns nil once no queue has a message of the entry.
-func (m *Mender) discard(ctx context.Context, k key, kept string) error {
+// discard removes an entry's lost messages from all queues, and returns the others.
+func (m *Mender) discard(ctx context.Context, k key, kept string, remains log.Remains) (sound []entry.Ref, err error) {
 	g := m.Groups.Get(k.group)
 	if g == nil {
-		return errAwaitsLeader
+		return nil, errAwaitsLeader
 	}
-	if needed, err := g.Operator.Needs(ctx, k.index); !needed {
-		return err
+	sound, hasLost, err := soundMessages(ctx, g, remains)
+	if err != nil {
+		return nil, err
 	}
-	holders, err := g.Operator.Holders(ctx, k.index)
+	if len(sound) > 0 && k.index > m.Log.Floor(k.group).Index { // A replay could not use what keepOnly writes.
+		m.Checkpoint(k.group)
+		return nil, errAwaitsCheckpoint
+	}
+	if !hasLost {
+		return sound, nil
+	}
+	damage := queue.Damage{Index: k.index, Sound: sound}
+	holders, err := g.Operator.Holders(ctx, damage)
 	if err != nil || len(holders) == 0 {
-		return errors.Join(errAwaitsLeader, err)
+		return nil, errors.Join(errAwaitsLeader, err)
 	}
 	if err := m.Notes.write(kept, k.group, lossesOf(holders, kept)); err != nil {
+		return nil, err
+	}
+	if err := g.Operator.Discard(ctx, damage); err != nil {
+		return nil, err
+	}
+	sound, hasLost, err = soundMessages(ctx, g, remains)
+	if hasLost {
+		return nil, errAwaitsLeader // A queue that is moving has some of the messages too.
+	}
+	return sound, err
+}
+
+// soundMessages returns the messages that a replica has in the sound parts of an entry, and whether it has others.
+func soundMessages(ctx context.Context, g *queuegroup.Group, remains log.Remains) (sound []entry.Ref, hasLost bool, err error) {
+	all, isApplied, err := g.Operator.MessagesIn(ctx, remains.Index)
+	if !isApplied {
+		return nil, false, errors.Join(errAwaitsReplay, err)
+	}
+	sound = slices.DeleteFunc(all, func(ref entry.Ref) bool { return !remains.Has(ref) })
+	return sound, len(sound) < len(all), err
+}
+
+// keepOnly replaces a damaged entry by a thin one with the given messages.
+func (m *Mender) keepOnly(g entry.GroupID, remains log.Remains, sound []entry.Ref) (err error) {
+	e := remains.Entry
+	if e.Payload, err = queue.ThinDamaged(e.Payload, remains.SoundBytes(), sound); err != nil {
 		return err
 	}
-	if err := g.Operator.Discard(ctx, k.index); err != nil {
-		return err
-	}
-	if needed, err := g.Operator.Needs(ctx, k.index); !needed {
-		return err
-	}
-	return errAwaitsLeader // A queue that is moving has some of the messages too.
+	return m.Log.Replace(g, e)
 }
 
 // RaftLog is raft's view of the log. It repairs a damaged entry that a replay or a lagging mirror needs.

@@ -34,7 +34,7 @@ type Salvage struct {
 	losses  map[string][]apitypes.SetAside // by the file that keeps their bytes
 }
 
-// IsNeeded reads the entries above the group's checkpoint, and corrects flipped bits. It reports whether an entry is
+// IsNeeded reads the entries above the group's checkpoint, and corrects what it can. It reports whether an entry is
 // lost, or may be: a hole can have taken the last entries of any group.
 func (s *Salvage) IsNeeded() (bool, error) {
 	if len(s.Log.Holes()) > 0 {
@@ -153,8 +153,8 @@ func (s *Salvage) finish(end uint64) error {
 		kept := filepath.Join(s.Log.DamagedDirectory(), holes[0].Kept)
 		for refs := range s.State.References().Changed(queue.Examined{}, math.MaxUint64) {
 			if index := refs[0].Index; !s.Log.Has(s.Group, index) {
-				s.losses[kept] = append(s.losses[kept], lossesOf(queue.HoldersOf(s.State, index), kept)...)
-				ops = queue.AppendDiscard(ops, index)
+				s.losses[kept] = append(s.losses[kept], lossesOf(queue.HoldersOf(s.State, queue.Damage{Index: index}), kept)...)
+				ops = queue.AppendDiscard(ops, queue.Damage{Index: index})
 			}
 		}
 	}

@@ -195,27 +195,35 @@ func (o *Operator) change(ctx context.Context, f func() error) error {
 	return c.run(ctx)
 }
 
-// Needs reports whether this replica has yet to apply an entry, or has a message in it. A mirror answers too.
-func (o *Operator) Needs(ctx context.Context, index uint64) (bool, error) {
-	return raftgroup.AskReadOnly(ctx, o.replica.Loop, func() bool {
-		return o.replica.State.Applied() < index || o.replica.State.Live(index)
+// MessagesIn returns the messages that this replica has in an entry. A mirror answers too. It returns false if the
+// replica has yet to apply the entry.
+func (o *Operator) MessagesIn(ctx context.Context, index uint64) (refs []entry.Ref, isApplied bool, err error) {
+	references, err := raftgroup.AskReadOnly(ctx, o.replica.Loop, func() *queue.References {
+		if o.replica.State.Applied() < index {
+			return nil
+		}
+		return o.replica.State.References()
 	})
+	if references == nil {
+		return nil, false, err
+	}
+	return references.Of(index), true, err
 }
 
-// Holders returns queue.HoldersOf an entry, once the group has confirmed this broker's leadership.
-func (o *Operator) Holders(ctx context.Context, index uint64) (holders []queue.Holder, err error) {
+// Holders returns queue.HoldersOf the damage, once the group has confirmed this broker's leadership.
+func (o *Operator) Holders(ctx context.Context, d queue.Damage) (holders []queue.Holder, err error) {
 	err = o.change(ctx, func() error {
-		holders = queue.HoldersOf(o.replica.State, index)
+		holders = queue.HoldersOf(o.replica.State, d)
 		return nil
 	})
 	return holders, err
 }
 
-// Discard removes an entry's messages from all queues, and counts them as damaged.
-func (o *Operator) Discard(ctx context.Context, index uint64) error {
+// Discard removes an entry's lost messages from all queues, and counts them as damaged.
+func (o *Operator) Discard(ctx context.Context, d queue.Damage) error {
 	done := make(chan error, 1)
 	discard := &raftgroup.Submission{
-		Ops:  queue.AppendDiscard(raftgroup.TakeOps(), index),
+		Ops:  queue.AppendDiscard(raftgroup.TakeOps(), d),
 		Done: func(outcome raftgroup.Outcome) { done <- outcome.Err },
 	}
 	err := o.change(ctx, func() error {

@@ -1,0 +1,108 @@
+package damage
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+)
+
+// sectorAndByte zeroes 4 KiB, and changes a byte in another entry. The two places share no column of the parity.
+func sectorAndByte(b []byte) {
+	clear(b[:4096])
+	b[5*8192+6000] ^= 0x5a
+}
+
+func TestAZeroedSectorCostsNoMessage(t *testing.T) {
+	for name, meet := range moments {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, _ := meet(t, withParity(t, sectorAndByte))
+			expectQueue(t, b, allBut())
+		})
+	}
+}
+
+func TestKilledBrokersThatAreDamagedInOnePlaceLoseNothing(t *testing.T) {
+	c := killedCluster(t)
+	for _, name := range c.Names {
+		spoilWithParity(t, c.Configs[name].Data, inLog, 60, zeroSector)
+	}
+	c.Start(c.Names...)
+	expectQueue(t, c.Brokers["b1"], allBut())
+}
+
+// The large damage takes the end of one entry, a whole one, and the beginning of a third. No column can restore any of it.
+const firstHit, lastHit = 60, 160
+
+// expectOnlyHitLost consumes "q", and returns how many messages are missing. Each must share a sector with the damage.
+func expectOnlyHitLost(t *testing.T, b *broker.Broker) (lost int) {
+	t.Helper()
+	const neighbours = 2 // that can reach into the same sector
+	c := bt.NewClient(t, b)
+	bt.Must(t, c.Qos(10, 0, false))
+	deliveries, err := c.Consume("q", "", false, false, false, false, nil)
+	bt.Must(t, err)
+	for i := 0; i < total; i++ {
+		d := bt.Next(t, deliveries)
+		for ; !bytes.Equal(d.Body, body(i)); i++ {
+			if i < firstHit-neighbours || i > lastHit+neighbours {
+				t.Fatalf(bt.BrokenPromise+"got %.20q, want message %d", d.Body, i)
+			}
+			lost++
+		}
+		bt.Must(t, d.Ack(false))
+	}
+	bt.Must(t, c.Close())
+	bt.AwaitEmpty(t, b, "q")
+	return lost
+}
+
+func TestLargeDamageCostsOnlyTheMessagesInItsSectors(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) (*broker.Broker, string){
+		"below the checkpoint": func(t *testing.T) (*broker.Broker, string) {
+			data := stoppedWith(t, nil)
+			return bt.StartIn(t, data), data
+		},
+		"above the checkpoint": func(t *testing.T) (*broker.Broker, string) {
+			running := t.TempDir()
+			fill(t, bt.StartIn(t, running), nil)
+			data := bt.CrashCopy(t, running)
+			return bt.StartIn(t, data), data
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b, data := start(t)
+			spoilWithParity(t, data, inLog, firstHit, zeroMessages(lastHit))
+			saved := bt.BackupOf(t, b, "")
+			bt.StopBroker(t, b)
+
+			b = bt.StartIn(t, data)
+			lost, named := expectOnlyHitLost(t, b), 0
+			for _, note := range bt.Get[node](t, b, "nodes/b1").Log.SetAside {
+				named += note.Messages
+			}
+			if left := summaryOf(t, saved).Damaged; named != lost || len(left) != 1 || int(left[0].Messages) != lost {
+				t.Errorf("the broker names %d messages, and the backup %+v; want the %d lost ones", named, left, lost)
+			}
+			to := bt.StartIn(t, t.TempDir())
+			bt.RestoreTo(t, to, "", saved, 200)
+			if n := expectOnlyHitLost(t, to); n != lost {
+				t.Errorf("the backup lacks %d messages, want %d", n, lost)
+			}
+		})
+	}
+}
+
+func TestLargeDamageToAllReplicasCostsOnlyTheMessagesInItsSectors(t *testing.T) {
+	c := stoppedCluster(t, 3, 3)
+	for _, name := range c.Names {
+		spoilWithParity(t, c.Configs[name].Data, inLog, firstHit, zeroMessages(lastHit))
+	}
+	c.Start(c.Names...)
+	leader := c.Leader(1)
+	lost := expectOnlyHitLost(t, c.Brokers[c.Others(leader)[0]])
+	awaitSetAside(t, c.Brokers[leader], lost)
+}

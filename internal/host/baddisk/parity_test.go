@@ -1,0 +1,82 @@
+package baddisk
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+)
+
+const someSeed = 7
+
+// guarded returns a file of two stripes and a part, and its guards. It writes and saves in pieces of many sizes.
+func guarded() (file, guards []byte) {
+	file = make([]byte, 2*StripeBytes+5000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(file)
+	guards = make([]byte, 3*GuardBytes)
+	var p Parity
+	p.Reset(someSeed)
+	rest := file
+	for _, n := range []int{1, 511, 700, StripeBytes - 1212, 3, StripeBytes + 100, 4897} {
+		_, _ = p.Write(rest[:n])
+		p.Take(func(changed []byte, offset int64) { copy(guards[offset:], changed) })
+		rest = rest[n:]
+	}
+	return file, guards
+}
+
+func TestAnyRunOfFifteenSectorsIsRestored(t *testing.T) {
+	file, guards := guarded()
+	for from := 0; from < len(file); from += 4099 {
+		damaged := bytes.Clone(file)
+		clear(damaged[from:min(from+15*sectorBytes, len(file))])
+		if r := Restore(damaged, guards, someSeed); !bytes.Equal(r.Bytes, file) || r.FirstLost(0) != len(file) {
+			t.Fatalf("zeros at %d are not restored", from)
+		}
+	}
+	if r := Restore(file[:len(file)-6000], guards, someSeed); !bytes.Equal(r.Bytes, file) {
+		t.Error("the file's end is not restored")
+	}
+}
+
+func TestLargerDamageLosesOnlyItsSectors(t *testing.T) {
+	file, guards := guarded()
+	damaged := bytes.Clone(file)
+	clear(damaged[10*sectorBytes+5 : 27*sectorBytes+5]) // The sectors 10 and 26 share a column, and so do 11 and 27.
+	r := Restore(damaged, guards, someSeed)
+	for at := 0; at < len(file); at += sectorBytes {
+		sector := at / sectorBytes
+		want := sector == 10 || sector == 11 || sector == 26 || sector == 27
+		if isLost := r.FirstLost(at) == at; isLost != want || (!isLost && r.Bytes[at+9] != file[at+9]) {
+			t.Fatalf("sector %d is lost: %t, want %t", sector, isLost, want)
+		}
+	}
+}
+
+func TestBadGuardsVouchForNoWrongByte(t *testing.T) {
+	file, guards := guarded()
+	damaged := bytes.Clone(file)
+	damaged[StripeBytes+100]++
+	garbage := bytes.Repeat([]byte{0xff}, len(guards))
+	wrongColumn := bytes.Clone(guards)
+	wrongColumn[GuardBytes+columnsOffset]++
+	for name, r := range map[string]Restored{
+		"absent": Restore(damaged, nil, someSeed), "short": Restore(damaged, guards[:2*GuardBytes-1], someSeed),
+		"zeroed": Restore(damaged[:StripeBytes+200], make([]byte, len(guards)), someSeed), "garbage": Restore(damaged, garbage, someSeed),
+		"foreign": Restore(damaged, guards, someSeed+1), "wrong in a column": Restore(damaged, wrongColumn, someSeed),
+	} {
+		if r.FirstLost(StripeBytes) != StripeBytes || !bytes.Equal(r.Bytes[:StripeBytes+200], damaged[:StripeBytes+200]) {
+			t.Errorf("guards that are %s have changed a byte, or vouch for the damaged one", name)
+		}
+	}
+}
+
+func BenchmarkParity(b *testing.B) {
+	var p Parity
+	piece := make([]byte, 64<<10+100)
+	b.SetBytes(int64(len(piece)))
+	b.ReportAllocs()
+	for b.Loop() {
+		_, _ = p.Write(piece)
+		p.Take(func([]byte, int64) {})
+	}
+}

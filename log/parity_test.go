@@ -1,0 +1,143 @@
+package log
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+)
+
+func zeroSector(b []byte) { clear(b[:4096]) }
+
+func TestTheParityRestoresASectorOfAnOpenLog(t *testing.T) {
+	const size = 100 << 10 // Some entries span two stripes, and the last ones lie in the second segment.
+	l := mustOpen(t, t.TempDir(), mends)
+	fill(t, l, 1, 1, 1, 14, size)
+	for i := uint64(1); i <= 14; i++ {
+		spoilWithParity(t, l, i, func(b []byte) { zeroSector(b[i*6000:]) })
+		testsupport.Must(t, l.Correct(1, i))
+		wantEntry(t, l, 1, 1, i, size)
+	}
+}
+
+func TestOpenRestoresASectorWithoutTheRunningIndex(t *testing.T) {
+	t.Parallel()
+	from := t.TempDir()
+	l := mustOpen(t, from, mends)
+	fill(t, l, 1, 1, 1, 10, 900)
+	mustClose(t, l)
+	l = mustOpen(t, from, mends) // It continues the segment.
+	fill(t, l, 1, 1, 11, 10, 900)
+	mustClose(t, l)
+	testsupport.Must(t, os.Remove(runningIndexFile(from)))
+	whole := mustRead(t, tailFile(t, from))
+	for start := 0; start < len(whole)-500; start += 1009 {
+		tails := [][]byte{garbled(whole, start, 4096)}
+		if len(whole)-start < 4096 {
+			tails = append(tails, whole[:start])
+		}
+		for _, tail := range tails {
+			dir := copyWithTail(t, from, tail)
+			mustClose(t, mustOpen(t, dir, mends))
+			if !bytes.Equal(mustRead(t, tailFile(t, dir)), whole) {
+				t.Fatalf("the damage at %d is not repaired", start)
+			}
+		}
+	}
+}
+
+func TestTheParityCoversTheLastSmallCommitAfterASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := mustOpen(t, t.TempDir(), mends)
+		defer mustClose(t, l)
+		fill(t, l, 1, 1, 1, 1, 100)
+		<-time.After(parityLagTime)
+		synctest.Wait()
+		spoilWithParity(t, l, 1, disguise)
+		testsupport.Must(t, l.Correct(1, 1))
+		wantEntry(t, l, 1, 1, 1, 100)
+	})
+}
+
+func TestTheParityCoversNoUnsyncedRecord(t *testing.T) {
+	l := mustOpen(t, t.TempDir(), Options{OnDamage: ignoreDamage, SegmentBytes: 1 << 20, Fsync: Never})
+	fill(t, l, 1, 1, 1, 3, 5000)
+	if b := mustRead(t, parityPath(l.compactor.indexDir(), 1)); len(b) > 0 {
+		t.Errorf("the parity has %d bytes, want none", len(b))
+	}
+}
+
+func TestAMovedEntryHasParityAndADroppedSegmentHasNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		options := Options{SlackBytes: 4 * small, OnDamage: ignoreDamage}
+		l := mustOpen(t, dir, options)
+		fill(t, l, 1, 1, 1, 100, 1000)
+		mustCheckpoint(t, l, 1, 1, 100, "state")
+		l.ReleaseExcept(1, func(index uint64) bool { return index == 1 })
+		<-time.After(3 * restTime)
+		spoilWithParity(t, l, 1, disguise)
+		testsupport.Must(t, l.Correct(1, 1))
+		wantEntry(t, l, 1, 1, 1, 1000)
+		expectNoOrphan := func() {
+			t.Helper()
+			found, _ := filepath.Glob(filepath.Join(dir, indexesName, parityPrefix+"*"))
+			if n := l.Stats().Segments; len(found) != n || n > 2 {
+				t.Errorf("got the parity %v for %d segments, want one file each for at most 2", found, n)
+			}
+			mustClose(t, l)
+		}
+		expectNoOrphan()
+		mustWrite(t, parityPath(filepath.Join(dir, indexesName), 1), []byte("release 0.7.0 has dropped its segment"))
+		l = mustOpen(t, dir, options)
+		expectNoOrphan()
+	})
+}
+
+func TestRemainsHasOnlySoundMessages(t *testing.T) {
+	const size = 10_000
+	whole := entries(1, 1, 1, 1, 10*size)[0].Payload
+	var refs []entry.Ref
+	for i := uint32(2); i < 10; i++ {
+		refs = append(refs, entry.Ref{Index: 1, Offset: i * size, Size: size - 1000})
+	}
+	for name, c := range map[string]struct {
+		isThin   bool
+		from, to int
+		want     string // a + for each message that is left
+	}{
+		"the middle":               {false, 35_000, 55_000, "+---++++"},
+		"the beginning":            {false, 0, 25_000, "-+++++++"},
+		"the middle of a thin one": {true, 20_000, 40_000, "++---+++"},
+		"the directory":            {true, 0, 20_000, "--------"},
+	} {
+		l := mustOpen(t, t.TempDir(), mends)
+		fill(t, l, 1, 1, 1, 1, 10*size)
+		mustCheckpoint(t, l, 1, 1, 1, "state")
+		if c.isThin {
+			testsupport.Must(t, l.Shrink(1, []uint64{1}, false, func(_ int, b []byte) ([]byte, error) { return entry.Thin(b, nil, refs) }))
+		}
+		spoilWithParity(t, l, 1, func(b []byte) { clear(b[c.from:c.to]) })
+		testsupport.ExpectError(t, name, l.Correct(1, 1), ErrDamaged)
+		remains, err := l.Remains(1, 1)
+		testsupport.Must(t, err)
+		got := bytes.Repeat([]byte("-"), len(refs))
+		for i, ref := range refs {
+			if !remains.Has(ref) {
+				continue
+			}
+			got[i] = '+'
+			if b, _ := ref.In(remains.Payload); !bytes.Equal(b, whole[ref.Offset:][:ref.Size]) {
+				t.Errorf("%s: message %d has wrong bytes", name, i)
+			}
+		}
+		if string(got) != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
