@@ -21,6 +21,12 @@ var ErrStreamsMissing = damage.ErrStreamsMissing
 // LostStreamsFile names the file in the data directory that lets one start go on despite ErrStreamsMissing.
 const LostStreamsFile = damage.ConsentFile
 
+// ErrDefinitionsLost is returned by the start of a single broker whose log may have lost a change of its definitions.
+var ErrDefinitionsLost = damage.ErrDefinitionsLost
+
+// LostDefinitionsFile names the file in the data directory that lets one start go on despite ErrDefinitionsLost.
+const LostDefinitionsFile = damage.DefinitionsConsentFile
+
 // newMender returns the part that handles damage to the log, and gives it to the readers of bodies.
 func newMender(b *Broker, store *log.Log) *damage.Mender {
 	m := &damage.Mender{Config: damage.Config{
@@ -41,7 +47,7 @@ func newMender(b *Broker, store *log.Log) *damage.Mender {
 }
 
 // checkDisks runs before any group is opened. It refuses a missing volume, and brings a single broker's topology past
-// the entries that it has lost.
+// the entries that it has lost, if the operator has consented.
 func checkDisks(b *Broker, store *log.Log) error {
 	if err := damage.AdoptVolumes(b.config.files(), b.config.Data, b.logger); err != nil {
 		return err
@@ -49,7 +55,9 @@ func checkDisks(b *Broker, store *log.Log) error {
 	if !datadir.IsStandalone(b.config.dataDirectory()) {
 		return nil
 	}
-	s := damage.DefinitionsSalvage{Log: store, Notes: b.mender.Notes, Self: b.layout.ID(), Members: b.layout.Members()}
+	s := damage.DefinitionsSalvage{
+		Log: store, Notes: b.mender.Notes, Self: b.layout.ID(), Members: b.layout.Members(), Files: b.config.files(), Data: b.config.Data,
+	}
 	if err := s.Run(); err != nil {
 		return fmt.Errorf("the definitions: %w", err)
 	}

@@ -23,9 +23,21 @@ import (
 // the text. The empty text spares them.
 type loss struct{ inTopology, inGroups string }
 
-// inflict copies a running broker's data as a kill would leave them, and harms the entries. If "sealed" is set, they lie
-// in a sealed segment, so the log knows which they are. Otherwise they become holes.
+// inflict is like harm, and also lets the next start go on.
 func (l loss) inflict(t *testing.T, running string, sealed bool) (data string) {
+	t.Helper()
+	data = l.harm(t, running, sealed)
+	consent(t, data)
+	return data
+}
+
+func consent(t *testing.T, data string) {
+	bt.Must(t, os.WriteFile(filepath.Join(data, broker.LostDefinitionsFile), nil, 0o600))
+}
+
+// harm copies a running broker's data as a kill would leave them, and harms the entries. If "sealed" is set, they lie
+// in a sealed segment, so the log knows which they are. Otherwise they become holes.
+func (l loss) harm(t *testing.T, running string, sealed bool) (data string) {
 	t.Helper()
 	data = bt.CrashCopy(t, running)
 	payloads := l.find(t, bt.CrashCopy(t, running))
@@ -234,4 +246,23 @@ func TestALostDeletionOfAUserNeedsAttention(t *testing.T) {
 			return strings.Contains(bt.Request(t, b, bt.Guest, "GET", "attention", "", 200), apitypes.ChangeLost)
 		})
 	})
+}
+
+func TestALostDeletionOfAUserStopsEachStartUntilAnOperatorConsents(t *testing.T) {
+	t.Parallel()
+	running := t.TempDir()
+	b := bt.StartIn(t, running)
+	bt.Request(t, b, bt.Guest, "PUT", "users/leaver", `{"password":"secret","tags":""}`, 201)
+	bt.Request(t, b, bt.Guest, "DELETE", "users/leaver", "", 204)
+	for _, sealed := range []bool{true, false} {
+		data := loss{inTopology: "leaver"}.harm(t, running, sealed)
+		for range 2 {
+			_, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: data, AMQP: "-", HTTP: "-"})
+			testsupport.ExpectError(t, "a start without consent", err, broker.ErrDefinitionsLost)
+		}
+		consent(t, data)
+		expectNotes(t, bt.StartIn(t, data), "a deleted user or a withdrawn right may be back")
+		_, err := os.Stat(filepath.Join(data, broker.LostDefinitionsFile))
+		testsupport.ExpectError(t, "the consent after the start", err, os.ErrNotExist)
+	}
 }

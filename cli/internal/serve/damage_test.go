@@ -51,7 +51,9 @@ func TestASingleBrokerNoticesThatItsLogIsGone(t *testing.T) {
 }
 
 func TestLostEntriesHaveAnExitCodeAndARemedy(t *testing.T) {
-	for cause, remedy := range map[error]string{broker.ErrLostEntries: "mirrormq replace", broker.ErrDiverged: "mirrormq recover"} {
+	for cause, remedy := range map[error]string{
+		broker.ErrLostEntries: "mirrormq replace", broker.ErrDiverged: "mirrormq recover", broker.ErrDefinitionsLost: broker.LostDefinitionsFile,
+	} {
 		if code, hint := startAdvice(fmt.Errorf("group 1: %w", cause)); code != exit.Damaged || !strings.Contains(hint, remedy) {
 			t.Errorf("%v gives the exit code %d and the hint %q, want %d and %q", cause, code, hint, exit.Damaged, remedy)
 		}

@@ -209,6 +209,9 @@ func damageHint(err error) string {
 	case errors.Is(err, broker.ErrStreamsMissing):
 		return "mount the volume that has them, or put them back. If they are gone for good, create the empty file " + broker.LostStreamsFile +
 			" in the --data directory, and start again: the streams then lack the messages that neither the log nor another broker has"
+	case errors.Is(err, broker.ErrDefinitionsLost):
+		return "keep clients away, create the empty file " + broker.LostDefinitionsFile + " in the --data directory, and start again. " +
+			"Then check the users and their permissions. All sound messages are kept"
 	case errors.Is(err, broker.ErrLostEntries):
 		return "--data is an old copy, or its disk has lost writes: start the broker with an empty --data directory and refill it with mirrormq replace"
 	case errors.Is(err, broker.ErrDiverged):

@@ -27,7 +27,7 @@ var ErrStreamsMissing = errors.New("a stream's files are missing")
 // point, and vanish when the volume returns.
 func CheckVolumes(system files.System, data string) error {
 	unmarked, err := streamfiles.FindUnmarked(system, data)
-	if err != nil || len(unmarked) == 0 || hasConsent(system, data) {
+	if err != nil || len(unmarked) == 0 || hasConsent(system, data, ConsentFile) {
 		return err
 	}
 	return fmt.Errorf("%w from %s", ErrStreamsMissing, streamfiles.Directory(data, unmarked[0].Group))
@@ -51,8 +51,8 @@ func AdoptVolumes(system files.System, data string, logger *slog.Logger) error {
 	return nil
 }
 
-func hasConsent(system files.System, data string) bool {
-	_, err := system.Stat(filepath.Join(data, ConsentFile))
+func hasConsent(system files.System, data, file string) bool {
+	_, err := system.Stat(filepath.Join(data, file))
 	return err == nil
 }
 
@@ -76,7 +76,7 @@ func CheckStreams(l *log.Log, config streamfiles.Config, streams streamfiles.Str
 		return now == nil || len(now.Segments) == 0 || now.Segments[0].First > s.Newest
 	})
 	for _, s := range absent {
-		if !hasConsent(config.Files, config.Data) {
+		if !hasConsent(config.Files, config.Data, ConsentFile) {
 			return fmt.Errorf("%w from %s", ErrStreamsMissing, s.Directory)
 		}
 		config.Logger.Warn("a stream goes on without its lost files", "dir", s.Directory)
@@ -87,10 +87,12 @@ func CheckStreams(l *log.Log, config streamfiles.Config, streams streamfiles.Str
 	return nil
 }
 
-// EndConsent removes the ConsentFile. Call it after CheckStreams has passed all groups.
+// EndConsent removes the ConsentFile and the DefinitionsConsentFile. Call it after all groups are open.
 func EndConsent(system files.System, data string) error {
-	if err := system.Remove(filepath.Join(data, ConsentFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
+	for _, file := range []string{ConsentFile, DefinitionsConsentFile} {
+		if err := system.Remove(filepath.Join(data, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 	return nil
 }

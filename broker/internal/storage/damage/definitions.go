@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
@@ -19,7 +20,7 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-// A single broker goes on without a lost entry of its topology. But the registry would then disagree with the queue
+// A single broker can go on without a lost entry of its topology. But the registry would then disagree with the queue
 // groups, and the Reconciler would delete sound messages as leftovers. So the groups' logs stand in for the lost entry:
 //
 //	the groups have                             the lost entry has   the repair
@@ -31,8 +32,14 @@ import (
 // The repairs take the lost entry's place, so later entries find what they refer to: a binding finds its queue, and a
 // declaration its vhost. That takes three replays, because each kind of repair can make the next one unnecessary.
 //
-// Nothing tells whether the lost entry has deleted a user or withdrawn a right. The only safe answer would lock out all
-// users, and so make all messages unreachable. So the earlier rights hold, and the note tells the operator to check them.
+// Nothing tells whether the lost entry has deleted a user or withdrawn a right. So the broker refuses to start until an
+// operator consents. The earlier rights then hold, and a note tells the operator to check them.
+
+// DefinitionsConsentFile is the file in the data directory with which an operator accepts that, for one start.
+const DefinitionsConsentFile = "accept-lost-definitions"
+
+// ErrDefinitionsLost says that damage has taken a change of a single broker's definitions, or may have.
+var ErrDefinitionsLost = errors.New("damage may have undone a recent change, such as the deletion of a user or a right")
 
 // recovered begins the name of a queue whose own name is unknown or taken. It is also the vhost of a queue that could
 // belong to several.
@@ -44,6 +51,8 @@ type DefinitionsSalvage struct {
 	Notes   *Notes
 	Self    uint64              // this broker's raft id
 	Members *memberlist.Members // from the data directory
+	Files   files.System
+	Data    string // the data directory
 
 	found *census
 	lost  []uint64 // the indexes of the entries that are known to be lost
@@ -56,6 +65,8 @@ type DefinitionsSalvage struct {
 
 // Run writes a checkpoint if an entry is lost, or if the log has holes. Call it before any group is opened, and
 // log.Log.ForgetHoles after the Salvage of all groups. After a crash it can run again.
+//
+// Without the DefinitionsConsentFile, it returns ErrDefinitionsLost instead.
 func (s *DefinitionsSalvage) Run() error {
 	err := readTopologyEntries(s.Log, func(log.Entry) error { return nil }, func(index uint64) error {
 		s.lost = append(s.lost, index)
@@ -63,6 +74,9 @@ func (s *DefinitionsSalvage) Run() error {
 	})
 	if err != nil || len(s.lost)+len(s.Log.Holes()) == 0 {
 		return err
+	}
+	if !hasConsent(s.Files, s.Data, DefinitionsConsentFile) {
+		return ErrDefinitionsLost
 	}
 	if s.found, err = takeCensus(s.Log); err != nil {
 		return err
@@ -189,7 +203,7 @@ func (s *DefinitionsSalvage) settleMoves(known *replayedTopology) {
 
 // writeNotes sets the lost entries aside, and names them. The declared queues are named beside the first file.
 func (s *DefinitionsSalvage) writeNotes(known *replayedTopology) error {
-	var files []string
+	var paths []string
 	notes := make(map[string][]apitypes.SetAside)
 	inHoles := apitypes.ChangeInDoubt
 	for _, index := range s.lost {
@@ -201,19 +215,19 @@ func (s *DefinitionsSalvage) writeNotes(known *replayedTopology) error {
 		if err != nil {
 			return err
 		}
-		files = append(files, kept)
+		paths = append(paths, kept)
 		notes[kept] = []apitypes.SetAside{{File: kept, Definitions: apitypes.ChangeLost}}
 	}
 	for _, kept := range filesOfHoles(s.Log) {
-		files = append(files, kept)
+		paths = append(paths, kept)
 		notes[kept] = []apitypes.SetAside{{File: kept}, {File: kept, Definitions: inHoles}}
 	}
-	if len(files) == 0 {
+	if len(paths) == 0 {
 		return errors.New("entries of the definitions are missing, although the log has no hole")
 	}
 	for _, q := range s.revived {
 		if known.QueueByID(q.ID) != nil {
-			notes[files[0]] = append(notes[files[0]], apitypes.SetAside{Vhost: q.Vhost, Queue: q.Name, File: files[0], Definitions: apitypes.QueueDeclared})
+			notes[paths[0]] = append(notes[paths[0]], apitypes.SetAside{Vhost: q.Vhost, Queue: q.Name, File: paths[0], Definitions: apitypes.QueueDeclared})
 		}
 	}
 	for kept, losses := range base.InKeyOrder(notes) {
@@ -225,11 +239,11 @@ func (s *DefinitionsSalvage) writeNotes(known *replayedTopology) error {
 }
 
 // filesOfHoles returns the file that keeps the bytes of each hole. Holes may share a file.
-func filesOfHoles(l *log.Log) (files []string) {
+func filesOfHoles(l *log.Log) (paths []string) {
 	for _, h := range l.Holes() {
-		files = append(files, filepath.Join(l.DamagedDirectory(), h.Kept))
+		paths = append(paths, filepath.Join(l.DamagedDirectory(), h.Kept))
 	}
-	return files
+	return paths
 }
 
 // replayedTopology is a topology that remembers what its replay has deleted.
