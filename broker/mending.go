@@ -27,6 +27,9 @@ var ErrDefinitionsLost = damage.ErrDefinitionsLost
 // LostDefinitionsFile names the file in the data directory that lets one start go on despite ErrDefinitionsLost.
 const LostDefinitionsFile = damage.DefinitionsConsentFile
 
+// ErrNoReplay stops a broker once all replicas of a group have lost an entry that they must replay.
+var ErrNoReplay = damage.ErrNoReplay
+
 // newMender returns the part that handles damage to the log, and gives it to the readers of bodies.
 func newMender(b *Broker, store *log.Log) *damage.Mender {
 	m := &damage.Mender{Config: damage.Config{

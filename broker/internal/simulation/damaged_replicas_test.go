@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -114,9 +115,11 @@ func TestADamagedBrokerWaitsForTheOnlyGoodCopy(t *testing.T) {
 func TestBrokersStopIfAllHaveLostAnEntryThatTheyMustReplay(t *testing.T) {
 	c := recordShortLife(t, (*host).kill)
 	exits := make([]error, len(c.disks))
+	later := c.confirmed["waiting"][88]
 	for i := range c.disks {
 		c.disks[i] = garble(t, c.disks[i], c.confirmed["waiting"][55], 0, 40)
 	}
+	c.disks[0] = garble(t, c.disks[0], later, 0, 40)
 	playScene(t, 1, crashPlan, func(r *run) {
 		r.playPhases(func() error {
 			for i, h := range r.hosts {
@@ -126,11 +129,14 @@ func TestBrokersStopIfAllHaveLostAnEntryThatTheyMustReplay(t *testing.T) {
 				r.background.Go(func() { exits[i] = r.runOnce(h) })
 			}
 			r.wait(time.Minute)
+			if !r.hosts[0].hasOnDisk(later) {
+				return errors.New("b1 has not fetched the later entry, which the others have")
+			}
 			return nil
 		})
 	})
 	for i, err := range exits {
-		if !errors.Is(err, log.ErrDamaged) || !strings.Contains(fmt.Sprint(err), "no replica has a good copy") {
+		if !errors.Is(err, log.ErrDamaged) || !errors.Is(err, broker.ErrNoReplay) || !strings.Contains(fmt.Sprint(err), "no replica has a good copy") {
 			t.Errorf("b%d has exited with %v, want damage without a good copy", i+1, err)
 		}
 	}

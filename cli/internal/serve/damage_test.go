@@ -2,6 +2,7 @@ package serve
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/log"
 )
 
 // killedAfterConfirms returns a single broker's directory, as a kill after two confirms would leave it. The
@@ -53,6 +55,7 @@ func TestASingleBrokerNoticesThatItsLogIsGone(t *testing.T) {
 func TestLostEntriesHaveAnExitCodeAndARemedy(t *testing.T) {
 	for cause, remedy := range map[error]string{
 		broker.ErrLostEntries: "mirrormq replace", broker.ErrDiverged: "mirrormq recover", broker.ErrDefinitionsLost: broker.LostDefinitionsFile,
+		errors.Join(log.ErrDamaged, broker.ErrNoReplay): "mirrormq recover --data DIR",
 	} {
 		if code, hint := startAdvice(fmt.Errorf("group 1: %w", cause)); code != exit.Damaged || !strings.Contains(hint, remedy) {
 			t.Errorf("%v gives the exit code %d and the hint %q, want %d and %q", cause, code, hint, exit.Damaged, remedy)

@@ -124,6 +124,7 @@ func (r review) print(w io.Writer) error {
 	}
 	if r.own.HasHoles {
 		p.Line("The log of %s is damaged: in the groups that are taken from it, the damaged messages are set aside.", r.own.Broker)
+		p.Line("Its last changes of users and permissions may be lost too: check them.")
 	}
 	p.Line("Confirmed messages are lost if only other brokers have them. Exclusive queues and all other in-memory queues are gone.")
 	p.Line("Until other brokers have joined, %s confirms messages on one disk.", r.own.Broker)

@@ -204,6 +204,9 @@ func startAdvice(err error) (code int, hint string) {
 // damageHint returns the remedy if the broker or its cluster has lost data, or "" for other errors.
 func damageHint(err error) string {
 	switch {
+	case errors.Is(err, broker.ErrNoReplay): // It comes with log.ErrDamaged.
+		return "empty no directory: stop all brokers, and copy their directories. mirrormq recover --data DIR --dry-run shows how much each has. " +
+			`Run mirrormq recover --data DIR on the most complete one: see "The log is damaged" under "Troubleshooting" in the manual`
 	case errors.Is(err, log.ErrDamaged):
 		return "see mirrormq log verify; " + damagedHint
 	case errors.Is(err, broker.ErrStreamsMissing):

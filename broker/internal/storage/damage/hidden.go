@@ -25,6 +25,9 @@ const (
 	leaderPatience = 20 * time.Second
 )
 
+// ErrNoReplay stops a broker once all replicas of a group have lost an entry that they must replay.
+var ErrNoReplay = errors.New("no replica can replay the log")
+
 // Unreadable returns the indexes of a group's damaged or missing entries above its checkpoint. It reads all those
 // entries, and corrects what it can.
 func Unreadable(l *log.Log, g entry.GroupID) (indexes []uint64, err error) {
@@ -61,10 +64,11 @@ func (m *Mender) reveal(ctx context.Context, g entry.GroupID, damaged []uint64) 
 	var deadline time.Time
 	for base.Sleep(ctx, hiddenPause) == nil {
 		for len(damaged) > 0 {
-			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-			err := m.repair(attempt, key{g, damaged[0]})
-			cancel()
+			err := m.repairOnce(ctx, key{g, damaged[0]})
 			if lost == nil && (errors.Is(err, errNoCopy) || errors.Is(err, errThin)) {
+				for _, index := range damaged[1:] { // A recovery from this directory alone would lose them too.
+					_ = m.repairOnce(ctx, key{g, index}) // The loop meets any failure again, if it gets that far.
+				}
 				lost, deadline = err, time.Now().Add(leaderPatience)
 			}
 			if !isOver(err) {
@@ -85,10 +89,16 @@ func (m *Mender) reveal(ctx context.Context, g entry.GroupID, damaged []uint64) 
 		case hasLeader:
 			lost = nil
 		case lost != nil && time.Now().After(deadline):
-			m.Fail(fmt.Errorf("group %d has no leader, and can't replay its entry %d: %w", g, damaged[0], lost))
+			m.Fail(fmt.Errorf("group %d, entry %d: %w: %w", g, damaged[0], ErrNoReplay, lost))
 			return
 		}
 	}
+}
+
+func (m *Mender) repairOnce(ctx context.Context, k key) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	return m.repair(ctx, k)
 }
 
 // withNode calls f on the loop of a group's replica, and waits for that.
