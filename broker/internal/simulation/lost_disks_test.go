@@ -173,6 +173,32 @@ func (d *lostDisks) checkReplicas(status *apitypes.Cluster) error {
 	return nil
 }
 
+// checkReports demands that no broker names a queue's leader that its group doesn't have, or lists a promotion twice.
+func (d *lostDisks) checkReports() error {
+	for _, h := range d.outside(d.lost...) {
+		var status apitypes.Cluster
+		var queues []apitypes.Queue
+		if err := errors.Join(d.APIAt(h.Broker, http.MethodGet, "cluster?mirrors=true", nil, &status), d.APIAt(h.Broker, http.MethodGet, "queues", nil, &queues)); err != nil {
+			return err
+		}
+		for _, q := range queues {
+			isLost := slices.ContainsFunc(d.lost, func(h *host) bool { return h.Name == q.Leader })
+			if isLost && !slices.ContainsFunc(status.Groups, func(g apitypes.ClusterGroup) bool { return g.ID == q.Group && g.Leader == q.Leader }) {
+				return fmt.Errorf("%s names the lost %s as the leader of %s", h.Name, q.Leader, q.Name)
+			}
+		}
+		seen := map[[2]uint64]bool{}
+		for _, p := range status.Promotions {
+			key := [2]uint64{uint64(p.Group), p.Term}
+			if seen[key] {
+				return fmt.Errorf("%s lists a promotion twice: %+v", h.Name, status.Promotions)
+			}
+			seen[key] = true
+		}
+	}
+	return nil
+}
+
 // expectMessages demands that each queue and stream delivers the confirmed messages, in order, and no others.
 func (d *lostDisks) expectMessages() error {
 	return d.withChannel(d.asked(), func(channel *amqp091.Channel) error {
@@ -264,7 +290,9 @@ func TestAMinorityOfLostDisksCostsNoMessage(t *testing.T) {
 					}
 					playLostDisks(t, 0, func(d *lostDisks) []func() error {
 						victims := slices.Compact([]*host{d.hosts[first], d.hosts[second]})
-						return []func() error{d.lose(how, victims...), d.publishToHealthy, d.followAdvice, d.publishToAll, d.expectMessages}
+						return []func() error{
+							d.lose(how, victims...), d.publishToHealthy, d.checkReports, d.followAdvice, d.publishToAll, d.checkReports, d.expectMessages,
+						}
 					})
 				})
 			}

@@ -74,7 +74,7 @@ func (q *shownQueue) printState(out *ui.Lines) {
 		{"vhost", ui.PrintableName(q.Vhost)},
 		{"type", q.Type},
 		{"state", q.State},
-		{"leader", orDash(q.Node)},
+		{"leader", leaderCell(&q.Queue)},
 		{"consumers", counted(&q.Queue, fmt.Sprint(q.Consumers))},
 		{"ready", counted(&q.Queue, ui.Thousands(q.Ready))},
 		{"unacked", counted(&q.Queue, ui.Thousands(q.Unacked))},

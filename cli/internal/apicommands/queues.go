@@ -101,7 +101,7 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 		rows = append(rows, []string{
 			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, q.State, counted(q, ui.Thousands(q.Ready)), counted(q, ui.Thousands(q.Unacked)),
 			counted(q, bytesize.Format(int64(q.Bytes))), counted(q, fmt.Sprint(q.Consumers)),
-			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), orDash(q.Node),
+			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), leaderCell(q),
 		})
 	}
 	header := []string{"VHOST", "NAME", "TYPE", "STATE", "READY", "UNACKED", "SIZE", "CONSUMERS", "PUBLISH/S", "DELIVER/S", "ACK/S", "LEADER"}
@@ -120,6 +120,14 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 		}
 	}
 	return append([][]string{header}, rows...)
+}
+
+// leaderCell names a queue's leader. The API's node is only the last known one unless the queue runs.
+func leaderCell(q *apitypes.Queue) string {
+	if q.State != "running" {
+		return orDash("")
+	}
+	return orDash(q.Node)
 }
 
 // counted returns the cell with one of a queue's counts, or a question mark if those are unknown.

@@ -123,14 +123,14 @@ func TestHeldKeysAndTimeoutsAreListed(t *testing.T) {
 	wantEnd(`LEADER +TIMEOUTS\n.* b1 +1\n`)
 }
 
-func TestUnknownCountsAreNoZeros(t *testing.T) {
+func TestAQueueWithoutAMajorityHasNeitherCountsNorALeader(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprint(w, `[{"vhost":"/","name":"q","state":"minority","counts_unknown":true},{"vhost":"/","name":"r","state":"running"}]`)
+		fmt.Fprint(w, `[{"vhost":"/","name":"q","state":"minority","node":"b1","counts_unknown":true},{"vhost":"/","name":"r","state":"running","node":"b2"}]`)
 	}))
 	defer server.Close()
-	table := clitest.Run(t, "", "queues", "--columns", "name,ready,unacked,consumers", "--api", server.URL).Want(t, exit.OK).Stdout
-	if got, want := strings.Join(strings.Fields(table), " "), "NAME READY UNACKED CONSUMERS q ? ? ? r 0 0 0"; got != want {
+	table := clitest.Run(t, "", "queues", "--columns", "name,ready,unacked,consumers,leader", "--api", server.URL).Want(t, exit.OK).Stdout
+	if got, want := strings.Join(strings.Fields(table), " "), "NAME READY UNACKED CONSUMERS LEADER q ? ? ? - r 0 0 0 b2"; got != want {
 		t.Errorf("got the table %q, want %q", got, want)
 	}
 }

@@ -23,7 +23,7 @@ func crowded(t *testing.T) []block {
 		}
 	}
 	for i := range 50 {
-		v.queues = append(v.queues, apitypes.Queue{Vhost: "/", Name: fmt.Sprintf("a.long.name.that.services.make.for.their.queues.队列.\x1b.%d", i), Node: "b1"})
+		v.queues = append(v.queues, apitypes.Queue{Vhost: "/", Name: fmt.Sprintf("a.long.name.that.services.make.for.their.queues.队列.\x1b.%d", i), Node: "b1", State: "running"})
 	}
 	return v.blocks()
 }

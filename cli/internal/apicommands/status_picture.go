@@ -41,7 +41,7 @@ func watch(ctx context.Context, a *api.Client) (*watchedStatus, error) {
 	}
 	// Ignore errors: the status is still useful to a user who may not list queues.
 	_ = a.Get(ctx, fmt.Sprintf("queues?page=1&page_size=%d&sort=messages&sort_reverse=true"+
-		"&columns=vhost,name,node,messages,messages_ready,messages_unacknowledged,consumers,counts_unknown,message_stats", maxWatchedQueues), &page)
+		"&columns=vhost,name,node,state,messages,messages_ready,messages_unacknowledged,consumers,counts_unknown,message_stats", maxWatchedQueues), &page)
 	base.SortStable(page.Items, func(a, b apitypes.Queue) int { return cmp.Compare(b.Messages, a.Messages) })
 	return &watchedStatus{v, time.Now(), page.Items, page.Total}, nil
 }
@@ -197,7 +197,7 @@ func (v *watchedStatus) queuesBlock() block {
 		}
 		b.rows = append(b.rows, []string{
 			name, counted(q, ui.Thousands(q.Ready)), counted(q, ui.Thousands(q.Unacked)), counted(q, fmt.Sprint(q.Consumers)),
-			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), orDash(q.Node),
+			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), leaderCell(q),
 		})
 	}
 	return b

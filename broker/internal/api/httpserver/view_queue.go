@@ -62,7 +62,7 @@ func (s *queueHandlers) queueView(q *apitypes.Queue, w sampling.Windows) apitype
 	v.QueueStorage = storageOf(&v)
 	v.Capacity = r.Capacity(q)
 	v.Utilisation = v.Capacity
-	if len(q.Members) > 0 {
+	if len(q.Members) > 0 && q.State == "running" { // Otherwise Node is only the last known leader.
 		v.Leader = q.Node
 	}
 	return v

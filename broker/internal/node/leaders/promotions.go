@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,11 +31,19 @@ func NewPromotions(logger *slog.Logger) *Promotions {
 	return h
 }
 
-// add records and logs a promotion.
+// add records and logs a promotion, once. While a replica is new or late, both its elector and ReceiveDatagram report it.
 func (h *Promotions) add(p elect.Promotion) {
 	h.mu.Lock()
-	h.mu.history.Add(p)
+	isKnown := slices.ContainsFunc(h.mu.history.Promotions(), func(known elect.Promotion) bool {
+		return known.Group == p.Group && known.Term == p.Term
+	})
+	if !isKnown {
+		h.mu.history.Add(p)
+	}
 	h.mu.Unlock()
+	if isKnown {
+		return
+	}
 	level := slog.LevelInfo
 	if !p.Clean {
 		level = slog.LevelError // A confirmed message may be lost.
