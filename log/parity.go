@@ -19,9 +19,11 @@ import (
 
 const (
 	parityPrefix = "parity-"
-	// The writer saves the parity once parityLagBytes lack it, or after parityLagTime. So small commits share a write.
-	parityLagBytes = 4 << 10
-	parityLagTime  = time.Second
+	// The parity of an entry with at least urgentEntryBytes is saved before the entry is reported as durable. A smaller
+	// entry holds little more than a sector would take, and waits for parityLagBytes or parityLagTime to share a write.
+	urgentEntryBytes = 4 << 10
+	parityLagBytes   = baddisk.StripeBytes
+	parityLagTime    = time.Second
 	// thinMarkBytes is how much of a payload entry.IsThin needs.
 	thinMarkBytes = 5
 )
@@ -35,9 +37,10 @@ type parityWriter struct {
 	log  *Log
 	file files.File // nil while the segment gets no parity
 
-	parity  baddisk.Parity
-	unsaved int              // bytes of the segment that the file doesn't cover
-	due     <-chan time.Time // fires after parityLagTime; nil if no save waits for that
+	parity   baddisk.Parity
+	unsaved  int              // bytes of the segment that the file doesn't cover
+	isUrgent bool             // the writer has staged a large entry that saveSoon has not saved yet
+	due      <-chan time.Time // fires after parityLagTime; nil if no save waits for that
 }
 
 // begin creates the file of a segment, unless the log itself may need the room.
@@ -77,9 +80,10 @@ func (p *parityWriter) add(b []byte) {
 	}
 }
 
-// saveSoon is like save, but may leave a few bytes until p.due.
+// saveSoon is like save, but may leave small entries until p.due.
 func (p *parityWriter) saveSoon() {
-	if p.unsaved >= parityLagBytes {
+	if p.isUrgent || p.unsaved >= parityLagBytes {
+		p.isUrgent = false
 		p.save()
 	} else if p.unsaved > 0 && p.due == nil {
 		p.due = time.After(parityLagTime)

@@ -408,6 +408,9 @@ func (w *writer) add(r record, payload []byte, old place) {
 	}
 	segment := w.batch.add(&r, payload)
 	w.staged = append(w.staged, staged{r, segment, old})
+	if len(payload) >= urgentEntryBytes {
+		w.parity.isUrgent = true
+	}
 	if r.kind != kindSynced {
 		w.end = w.batch.sequence
 	}
