@@ -13,7 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 )
 
-// copier copies a data directory after each step of a queue's move, which is what a kill would leave of it.
+// copier copies a data directory after each step of the move of "half.moved", which is what a kill would leave of it.
 type copier struct {
 	t      *testing.T
 	from   string
@@ -21,7 +21,7 @@ type copier struct {
 }
 
 func (c *copier) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("a step of a queue's move")) {
+	if bytes.Contains(line, []byte(`a step of a queue's move" queue=half.moved `)) {
 		to := c.t.TempDir()
 		if err := os.CopyFS(filepath.Join(to, filepath.Base(c.from)), stillImage(os.DirFS(c.from))); err != nil {
 			c.t.Error(err)
