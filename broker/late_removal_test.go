@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -58,7 +59,7 @@ func TestAbandonedQueuesAreDeletedOnceMajorityIsBack(t *testing.T) {
 type frontStore interface {
 	Version() uint64
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
-	QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error)
+	QueueCounts(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (ready uint64, consumers int, err error)
 	UnregisterMissing(ctx context.Context, q *topology.Queue) error
 	DeleteOwned(ctx context.Context, owner string) error
 }
@@ -73,7 +74,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	c.Declare("q", bt.DurableQueue)
 	c.Publish("", "q", "kept")
 	m, q, front := b.Metadata(), b.Metadata().Queue("/", "q"), frontStore(b.Metadata().ForClients())
-	wait.For(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q, gateway.Strict); return n == 1 })
+	wait.For(t, "the queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), q, groupmsg.Strict); return n == 1 })
 	reachAll := partitionedFromLeaders(b, b.Gateways().Keys()...)
 	told, tell := context.WithCancel(t.Context())
 	tell()
@@ -95,7 +96,7 @@ func TestFailedRequestsAreNotAppliedLater(t *testing.T) {
 	version := front.Version()
 	reachAll()
 	bt.Must(t, m.CatchUp(t.Context()))
-	if n, _, err := front.QueueCounts(t.Context(), q, gateway.Strict); n != 1 || err != nil || front.Version() != version {
+	if n, _, err := front.QueueCounts(t.Context(), q, groupmsg.Strict); n != 1 || err != nil || front.Version() != version {
 		t.Errorf(bt.BrokenPromise+"the queue has %d messages (error %v), and the topology has version %d; want 1 message and version %d", n, err, front.Version(), version)
 	}
 }
@@ -135,14 +136,14 @@ func TestLateRemovalKeepsRecreatedQueue(t *testing.T) {
 		_, err := m.Deleter.DeleteQueue(ctx, q, false, false)
 		testsupport.ExpectError(t, "DeleteQueue", err, context.DeadlineExceeded)
 		cancel()
-		if _, _, err := front.QueueCounts(t.Context(), q, gateway.Strict); !errors.Is(err, queue.ErrNoQueue) {
+		if _, _, err := front.QueueCounts(t.Context(), q, groupmsg.Strict); !errors.Is(err, queue.ErrNoQueue) {
 			t.Errorf("counting the messages of queue %s returned %v, want ErrNoQueue", q.Name, err)
 		}
 	}
 	_, err := b.Gateways().Get(again.Group).SubmitAndWait(t.Context(), queue.AppendCreate(raftgroup.TakeOps(), again.ID, queue.Settings{}))
 	bt.Must(t, err)
 	c.Publish("", "made again", "kept")
-	wait.For(t, "the recreated queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again, gateway.Strict); return n == 1 })
+	wait.For(t, "the recreated queue to have 1 ready message", func() bool { n, _, _ := front.QueueCounts(t.Context(), again, groupmsg.Strict); return n == 1 })
 	reach()
 	wait.For(t, "the other queue to be unregistered", func() bool { return m.Queue("/", "gone") == nil })
 	if m.Queue("/", "made again") == nil {

@@ -21,6 +21,7 @@ import (
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/backupfile"
@@ -271,7 +272,7 @@ func TestLeaderTransferIsRefusedWithOneCopy(t *testing.T) {
 	testsupport.ExpectError(t, "a transfer of an unknown group", s.Transfer(t.Context(), 7, b.Config().Name), apitypes.ErrNotFound)
 	testsupport.ExpectError(t, "a transfer to an unknown broker", s.Transfer(t.Context(), 1, "b9"), apitypes.ErrRefused)
 	// The leader also refuses a gateway that asks it directly.
-	var refused gateway.RemoteError
+	var refused groupmsg.RemoteError
 	if err := b.Gateways().Get(1).Transfer(t.Context(), "b9"); !errors.As(err, &refused) || refused.Error() != gateway.ErrOneReplica.Error() {
 		t.Errorf("a transfer through the gateway returned %v, want ErrOneReplica", err)
 	}

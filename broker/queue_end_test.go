@@ -9,6 +9,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -78,7 +79,7 @@ func TestDeadLettersEndWithTheirVhost(t *testing.T) {
 	bt.Must(t, err)
 	reach()
 	awaitDiscarded(t, b, work)
-	if n, _, err := frontStore(m.ForClients()).QueueCounts(t.Context(), dead, gateway.Strict); n != 0 || err != nil {
+	if n, _, err := frontStore(m.ForClients()).QueueCounts(t.Context(), dead, groupmsg.Strict); n != 0 || err != nil {
 		t.Errorf("the new vhost's queue has %d messages (error %v), want none", n, err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
 
 // Regression: the other broker handled the next backup's request before the end of the last one, and refused it.
@@ -19,7 +19,7 @@ func TestABacklogThatIsReadToItsEndHoldsUpNoBackup(t *testing.T) {
 	}
 	reader := c.Brokers[c.Others(c.PreferredLeader(bt.FirstGroup))[0]].Cluster().Bodies()
 	for range 2 {
-		backlog, err := reader.Backlog(t.Context(), bt.FirstGroup, gateway.CopyRequest{})
+		backlog, err := reader.Backlog(t.Context(), bt.FirstGroup, groupmsg.CopyRequest{})
 		bt.Must(t, err)
 		defer backlog.Close()
 		if _, err := backlog.Next(); !errors.Is(err, io.EOF) {

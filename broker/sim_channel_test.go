@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -265,7 +266,7 @@ func (ch *simChannel) process(d simDelivery) {
 		s.model.release(ch, d)
 		ch.settling++
 		d.via.Submit(&gateway.Submission{
-			Ops: ops, Settlements: []gateway.Settlement{{Channel: ch.id, Queue: d.Queue, Ranges: one, Requeued: back}}, NoTimeout: true, MayLinger: !back,
+			Ops: ops, Settlements: []groupmsg.Settlement{{Channel: ch.id, Queue: d.Queue, Ranges: one, Requeued: back}}, NoTimeout: true, MayLinger: !back,
 			Done: func(raftgroup.Outcome) { ch.settling-- },
 		})
 	})
@@ -293,7 +294,7 @@ func (ch *simChannel) act() {
 	case s.chance(s.plan.purges) && s.chance(10):
 		ch.calls++
 		q := s.queues[s.random.IntN(len(s.queues))]
-		ch.gateway(q).Call(gateway.NewPurge(q), func(*gateway.Message) { ch.calls-- })
+		ch.gateway(q).Call(groupmsg.Purge{Queue: q}, func(*groupmsg.Reply) { ch.calls-- })
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -207,6 +208,6 @@ func (r *simPower) settle(p *simProcess, q *topology.Queue, d queue.Delivery, m 
 	}
 	w.Submit(&gateway.Submission{
 		Ops: appendOp(raftgroup.TakeOps(), q.ID, ranges), NoTimeout: true, MayLinger: !requeued, Early: true,
-		Settlements: []gateway.Settlement{{Channel: d.Channel, Queue: q.ID, Ranges: ranges, Requeued: requeued}},
+		Settlements: []groupmsg.Settlement{{Channel: d.Channel, Queue: q.ID, Ranges: ranges, Requeued: requeued}},
 	})
 }

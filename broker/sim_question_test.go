@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -12,7 +13,7 @@ import (
 // simQuestions gives the odds that a channel's action is a series of declarations.
 const simQuestions = 4
 
-var simReadings = []gateway.Reading{gateway.Strict, gateway.Leased, gateway.Forecast, gateway.Forecast}
+var simReadings = []groupmsg.Reading{groupmsg.Strict, groupmsg.Leased, groupmsg.Forecast, groupmsg.Forecast}
 
 // ask declares a queue n times, one after the other. Each answer must count every message that any
 // broker had applied before the question was asked.
@@ -31,9 +32,9 @@ func (ch *simChannel) ask(q entry.QueueID, n int) {
 		s.counts.leased++
 	}
 	ch.calls++
-	via.Call(gateway.NewCountAs(q, reading), func(m *gateway.Message) {
+	via.Call(groupmsg.Count{Queue: q, Reading: reading}, func(m *groupmsg.Reply) {
 		ch.calls--
-		var counts [1]gateway.QueueCounts
+		var counts [1]groupmsg.QueueCounts
 		if m.Err() == raftgroup.ErrStopping {
 			return
 		}
@@ -42,7 +43,7 @@ func (ch *simChannel) ask(q entry.QueueID, n int) {
 		}
 		ch.answered(via, q, newest)
 		// A forecast leaves out delayed messages that are just becoming due.
-		checked := reading != gateway.Forecast || !known.hadDelayed
+		checked := reading != groupmsg.Forecast || !known.hadDelayed
 		if checked && counts[0].Published < published {
 			s.fatalf("%s counts %d messages ever published to queue %d, want at least %d", ch, counts[0].Published, q, published)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
@@ -54,7 +54,7 @@ func (p *simProcess) openStreams(id entry.GroupID, checkpoint *queue.Machine) (o
 // the same virtual time send in the same order in every run.
 type simStaggered struct{ bodies.Peers }
 
-func (p simStaggered) SendTo(to string, direction byte, m *gateway.Message) bool {
+func (p simStaggered) SendTo(to string, direction byte, m groupmsg.Message) bool {
 	pass(1 + time.Duration(hashOf(fmt.Append(nil, to, m.Call))%50_000))
 	return p.Peers.SendTo(to, direction, m)
 }

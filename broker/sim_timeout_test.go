@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/overdue"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -194,7 +195,7 @@ func (t *simTimeouts) pause(of simSource) {
 		}
 	}
 	paused := t.next(func() { t.end(of, active) })
-	ch.gateway(of.queue).Call(gateway.NewTimeOut(of.queue, id), func(*gateway.Message) { paused() })
+	ch.gateway(of.queue).Call(groupmsg.TimeOut{Queue: of.queue, Consumer: id}, func(*groupmsg.Reply) { paused() })
 }
 
 // end waits for the deliveries that were on their way, requeues all, and detaches the consumer. The client
@@ -244,7 +245,7 @@ func (t *simTimeouts) takeBack(of simSource) {
 	ch.settling++
 	ch.gateway(of.queue).Submit(&gateway.Submission{
 		Ops: queue.AppendReturn(raftgroup.TakeOps(), of.queue, queue.TimedOut, ranges), NoTimeout: true,
-		Settlements: []gateway.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
+		Settlements: []groupmsg.Settlement{{Channel: ch.id, Queue: of.queue, Ranges: ranges, Requeued: true}},
 		Done:        func(raftgroup.Outcome) { ch.settling-- },
 	})
 }

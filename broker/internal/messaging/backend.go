@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/streams"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -51,7 +52,7 @@ type Group interface {
 	// Detach removes a consumer. No delivery arrives after the callback has been called.
 	Detach(id queue.ConsumerID, done func())
 	// Call sends a request to the leader. The callback gets the reply, or nil if the broker stops.
-	Call(m *gateway.Message, answer func(*gateway.Message))
+	Call(request groupmsg.Body, answer func(*groupmsg.Reply))
 	// Precedence returns a consumer's rank in the line to become its queue's single active consumer: see queue.Consumer.
 	Precedence(id queue.ConsumerID) uint64
 	// IsElsewhere reports whether a queue is held, or has moved. The other methods then follow it to its new group.
@@ -68,7 +69,7 @@ type Group interface {
 	CountStreamAcks(id queue.ConsumerID, n uint64)
 	// TakeTurns puts a consumer in line to be a stream's single active consumer. The callback tells it to start or
 	// to stop; "epoch" is the number of the turn.
-	TakeTurns(id queue.ConsumerID, t gateway.Turn, changed func(active bool, epoch uint64))
+	TakeTurns(id queue.ConsumerID, t groupmsg.Turn, changed func(active bool, epoch uint64))
 	// EndTurn says that such a consumer has stopped.
 	EndTurn(id queue.ConsumerID)
 	// InSession reports whether a leader has accepted this broker's gateway. If this process was paused, for example

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -193,7 +193,7 @@ func (s *channelQueue) empty() bool {
 // the settlements tell the leader which deliveries have ended. Rejected messages that go to the dead-letter worker
 // need neither. The tally counts the acks. The slot is a turn to use a CPU, which is given up while the
 // hand-over of rejected messages waits. Both must belong to the calling goroutine.
-func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, slot *slots.Slot, counted *tally) ([]byte, []gateway.Settlement) {
+func (s *channelQueue) appendOps(ops []byte, settlements []groupmsg.Settlement, slot *slots.Slot, counted *tally) ([]byte, []groupmsg.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
@@ -209,29 +209,29 @@ func (s *channelQueue) appendOps(ops []byte, settlements []gateway.Settlement, s
 	}
 	if len(s.acked) > 0 {
 		ops = queue.AppendSettle(ops, q, s.acked)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.acked})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.acked})
 		counted.ofQueue(&s.channel.counts, s.queue).Ack += entry.Count(s.acked)
 	}
 	if len(s.refused) > 0 {
 		ops = queue.AppendSettle(ops, q, s.refused)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.refused, NotByAck: true, Rejected: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.refused, NotByAck: true, Rejected: true})
 	}
 	if len(s.requeued) > 0 {
 		ops = queue.AppendRequeue(ops, q, s.requeued)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
 	}
 	// AppendReturn is a requeue with a reason. It has nothing to do with basic.return.
 	if len(s.nacked) > 0 {
 		ops = queue.AppendReturn(ops, q, s.reasonOfNacks(), s.nacked)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})
 	}
 	if len(s.released) > 0 {
 		ops = queue.AppendReturn(ops, q, queue.Released, s.released)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.released, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.released, Requeued: true})
 	}
 	if len(s.aside) > 0 {
 		ops = queue.AppendReturn(ops, q, queue.SetAside, s.aside)
-		settlements = append(settlements, gateway.Settlement{Channel: id, Queue: q, Ranges: s.aside, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.aside, Requeued: true})
 	}
 	if s.rejected {
 		s.channel.rejections.handOver(slot)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -18,7 +19,7 @@ import (
 // restart the time, and a late ack could settle a message that another consumer has received since.
 //
 //  1. While a timeout applies to a connection, a timer looks at its unacked deliveries (overdue.Timer).
-//  2. If a delivery is overdue, the leader stops delivering to its consumer (gateway.NewTimeOut).
+//  2. If a delivery is overdue, the leader stops delivering to its consumer (groupmsg.TimeOut).
 //  3. The writer writes the deliveries that were on their way. So the channel knows all of them.
 //  4. The channel requeues the consumer's deliveries, and forgets their tags (takeBack).
 //  5. The consumer is detached. Only now can another consumer become the single active consumer, and
@@ -86,10 +87,10 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	// 0. It has nothing to pause, but still counts the timeout in its statistics.
 	paused := make(chan struct{})
 	if s == nil {
-		from.buffer.group.Call(gateway.NewTimeOut(sub.queue, 0), func(*gateway.Message) { close(paused) })
+		from.buffer.group.Call(groupmsg.TimeOut{Queue: sub.queue}, func(*groupmsg.Reply) { close(paused) })
 		<-paused
 	} else {
-		s.channelQueue.buffer.group.Call(gateway.NewTimeOut(sub.queue, s.id), func(*gateway.Message) { close(paused) })
+		s.channelQueue.buffer.group.Call(groupmsg.TimeOut{Queue: sub.queue, Consumer: s.id}, func(*groupmsg.Reply) { close(paused) })
 		<-paused
 		c.consumers.sendParked(s)
 	}
@@ -148,7 +149,7 @@ func (ch *Channel) takeBack(sub subscription, why queue.Reason) {
 		from.traceTakeBack(ranges, why)
 		from.buffer.group.Submit(&gateway.Submission{
 			Ops: queue.AppendReturn(raftgroup.TakeOps(), sub.queue, why, ranges), NoTimeout: true,
-			Settlements: []gateway.Settlement{{Channel: ch.id, Queue: sub.queue, Ranges: ranges, Requeued: true}},
+			Settlements: []groupmsg.Settlement{{Channel: ch.id, Queue: sub.queue, Ranges: ranges, Requeued: true}},
 		})
 		if !from.get {
 			ch.prefetch.freed += int(entry.Count(ranges))

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/fakes"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -15,10 +15,10 @@ import (
 // countingBackend records how counts were asked for.
 type countingBackend struct {
 	Metadata
-	reading gateway.Reading
+	reading groupmsg.Reading
 }
 
-func (b *countingBackend) QueueCounts(_ context.Context, _ *topology.Queue, r gateway.Reading) (uint64, int, error) {
+func (b *countingBackend) QueueCounts(_ context.Context, _ *topology.Queue, r groupmsg.Reading) (uint64, int, error) {
 	b.reading = r
 	return 0, 0, nil
 }
@@ -27,8 +27,8 @@ func (b *countingBackend) QueueCounts(_ context.Context, _ *topology.Queue, r ga
 func TestLinksGetStrictCounts(t *testing.T) {
 	for _, c := range []struct {
 		link, passive bool
-		want          gateway.Reading
-	}{{false, false, gateway.Forecast}, {false, true, gateway.Leased}, {true, false, gateway.Strict}, {true, true, gateway.Strict}} {
+		want          groupmsg.Reading
+	}{{false, false, groupmsg.Forecast}, {false, true, groupmsg.Leased}, {true, false, groupmsg.Strict}, {true, true, groupmsg.Strict}} {
 		state := fakes.WithQueue(t, "q")
 		s := newTestService(state, nil)
 		ch := testChannel(newClient(s, nil))
@@ -43,7 +43,7 @@ func TestLinksGetStrictCounts(t *testing.T) {
 func TestARedeclarationWaitsForPublishesIfItsChannelConsumesFromTheQueue(t *testing.T) {
 	state := fakes.WithQueue(t, "q")
 	q := state.Queue("/", "q")
-	for consumed, want := range map[*topology.Queue]gateway.Reading{q: gateway.Leased, {ID: q.ID + 1}: gateway.Forecast} {
+	for consumed, want := range map[*topology.Queue]groupmsg.Reading{q: groupmsg.Leased, {ID: q.ID + 1}: groupmsg.Forecast} {
 		ch := testChannel(newClient(newTestService(state, nil), nil))
 		ch.out.tags = map[string]*consumer{"tag": {queue: consumed}}
 		if got := redeclare(t, ch, false); got != want {
@@ -58,8 +58,8 @@ func TestARedeclarationDoesNotSearchManyConsumers(t *testing.T) {
 	for i := range maxSearchedConsumers + 1 {
 		ch.out.tags[strconv.Itoa(i)] = &consumer{queue: &topology.Queue{ID: 2}}
 	}
-	if got := redeclare(t, ch, false); got != gateway.Leased {
-		t.Errorf("the reading is %d, want %d", got, gateway.Leased)
+	if got := redeclare(t, ch, false); got != groupmsg.Leased {
+		t.Errorf("the reading is %d, want %d", got, groupmsg.Leased)
 	}
 }
 
@@ -69,7 +69,7 @@ func (b *countingBackend) DeclareQueue(_ context.Context, wanted topology.Queue)
 }
 
 // redeclare declares the existing queue "q", and returns how its counts were read.
-func redeclare(t *testing.T, ch *Channel, passive bool) gateway.Reading {
+func redeclare(t *testing.T, ch *Channel, passive bool) groupmsg.Reading {
 	t.Helper()
 	backend := &countingBackend{Metadata: ch.conn.service.metadata}
 	ch.conn.service.useMetadata(backend)

@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/outbox"
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -146,7 +147,7 @@ func (b *groupBuffer) flush() {
 
 // settledOps describes the settlements among a buffer's ops. The zero value stands for none.
 type settledOps struct {
-	settlements []gateway.Settlement
+	settlements []groupmsg.Settlement
 	ackers      []*Channel // the channels whose close must wait for the submission
 	requeues    bool       // some message goes back to its queue
 	needsFsync  bool       // some settlement must not take effect before its fsync

@@ -3,7 +3,7 @@ package messaging
 import (
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -39,7 +39,7 @@ func (ch *Channel) TakeTurns(tag, name string, partition int, changed func(activ
 	s.stream.progress.partition.Store(int32(partition))
 	group := s.channelQueue.buffer.group
 	// The gateway counts partitions from 1, and uses 0 for none.
-	turn := gateway.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(c.service.config.Clock.Now().UnixNano())}
+	turn := groupmsg.Turn{Name: name, Partition: uint64(partition + 1), Joined: uint64(c.service.config.Clock.Now().UnixNano())}
 	group.TakeTurns(s.id, turn, func(active bool, epoch uint64) {
 		s.stream.progress.turn(active)
 		changed(active, epoch)

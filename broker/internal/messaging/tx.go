@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/traces"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -77,7 +78,7 @@ type txPart struct {
 	// quorum is the strongest ack quorum among the part's publishes. If the part has settlements,
 	// or acks wait for it, the quorum is at least a majority.
 	quorum      replicate.Quorum
-	settlements []gateway.Settlement
+	settlements []groupmsg.Settlement
 	delays      bool // some publish is delayed
 	// needsQueue makes the commit fail if a publish of this part finds all its queues deleted. It is set if some
 	// mandatory publish goes only to this group, because it is then too late to return the message. If acks depend on

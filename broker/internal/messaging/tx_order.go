@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -85,11 +85,11 @@ func (tx *transaction) fitsOneEntry() bool {
 
 // appendDependentAcks appends one op for each run of acks from the same queue. REQUIRES: the part has no settlements.
 func (p *txPart) appendDependentAcks(acks []txSettlement) {
-	var last *gateway.Settlement
+	var last *groupmsg.Settlement
 	for _, ack := range acks {
 		from := ack.delivery.channelQueue
 		if last == nil || last.Queue != from.queue.ID {
-			p.settlements = append(p.settlements, gateway.Settlement{Channel: from.channel.id, Queue: from.queue.ID, Dependent: true})
+			p.settlements = append(p.settlements, groupmsg.Settlement{Channel: from.channel.id, Queue: from.queue.ID, Dependent: true})
 			last = &p.settlements[len(p.settlements)-1]
 		}
 		last.Ranges = entry.AppendID(last.Ranges, ack.delivery.message)

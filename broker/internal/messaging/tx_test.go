@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -30,7 +31,7 @@ func TestTransactionWithAcksHasNoTimeout(t *testing.T) {
 	g := &recordingGroup{}
 	c := newClient(newTestService(nil, g), nil)
 	b := c.submitter.buffer(1)
-	acks := []gateway.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
+	acks := []groupmsg.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: 5, Last: 5}}}}
 	for _, p := range []txPart{{ops: []byte("publishes")}, {ops: []byte("acks"), settlements: acks}} {
 		p.buffer = b
 		p.submit(routing.UnprovedRoutes{}, func(txResult) {})

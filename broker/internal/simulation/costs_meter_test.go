@@ -11,7 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/bus"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
@@ -104,11 +104,11 @@ func kindOf(m bus.Message) string {
 	case peermsg.Is(m.Payload[1:]):
 		return "proofs"
 	}
-	if message, err := gateway.ParseMessage(m.Payload[1:]); err == nil {
-		switch message.Kind {
-		case gateway.MsgSubmit:
+	if message, err := groupmsg.Parse(m.Payload[1:]); err == nil {
+		switch message.Body.(type) {
+		case *groupmsg.Submit:
 			return "submissions"
-		case gateway.MsgResults, gateway.MsgDeliver:
+		case groupmsg.Results, groupmsg.Deliver:
 			return "results and deliveries"
 		}
 	}

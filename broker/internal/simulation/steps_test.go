@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/bus"
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/host/files"
@@ -71,8 +71,7 @@ var (
 	electorSteps = map[elect.MessageKind]step{
 		elect.LeaderMissing: leaderMissed, elect.Elected: leaderElected, elect.Transferring: handoverAnnounced,
 	}
-	raftSteps    = map[raftpb.MessageType]step{raftpb.MsgVote: votesAsked, raftpb.MsgVoteResp: voteAnswered}
-	gatewaySteps = map[gateway.Kind]step{gateway.MsgUnacked: unackedReported, gateway.MsgResumed: sessionResumed}
+	raftSteps = map[raftpb.MessageType]step{raftpb.MsgVote: votesAsked, raftpb.MsgVoteResp: voteAnswered}
 	// A leader takes these steps when it sends the op to its mirrors, so the op is not committed yet.
 	opSteps = map[queue.Kind]step{
 		queue.Copy: messageCopied, queue.Freeze: queueFrozen, queue.HandOver: queueHandedOver, queue.Arrived: queueArrived,
@@ -94,8 +93,13 @@ func (r *run) overhear(m bus.Message) {
 	case backbone.Replication:
 		overhearRaft(m.Payload, took)
 	case backbone.Gateway:
-		if message, err := gateway.ParseMessage(m.Payload[1:]); err == nil {
-			took(gatewaySteps[message.Kind])
+		if message, err := groupmsg.Parse(m.Payload[1:]); err == nil {
+			switch message.Body.(type) {
+			case groupmsg.Unacked:
+				took(unackedReported)
+			case groupmsg.Resumed:
+				took(sessionResumed)
+			}
 		}
 	case backbone.Transfer:
 		took(checkpointSent)

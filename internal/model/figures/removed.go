@@ -8,7 +8,7 @@ import (
 // Removal is the reason why a message left a queue, or why the queue did not store it.
 type Removal uint8
 
-// The reasons. Never change the values. A new one also needs a place in gateway.QueueCounts.
+// The reasons. Never change the values. A new one also needs a place in groupmsg.QueueCounts.
 const (
 	Acked             Removal = iota
 	TakenWithoutAck           // by a no-ack consumer or basic.get
@@ -43,7 +43,7 @@ func (r *Removed) UnmarshalJSON(text []byte) error {
 // expired, or was over the length limit or the delivery limit.
 type Discard uint8
 
-// The causes. Never change the values. A new one also needs a place in gateway.QueueCounts.
+// The causes. Never change the values. A new one also needs a place in groupmsg.QueueCounts.
 const (
 	NoDeadLetterExchange Discard = iota
 	NoSuchExchange

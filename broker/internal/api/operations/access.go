@@ -8,7 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/login"
 	"github.com/mirrormq/mirrormq/broker/internal/node/lifecycle"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -57,7 +57,7 @@ func (a *queueAccess) readableDelays(ctx context.Context, user *login.Identity, 
 // messagesError replaces an error that is caused by a change of leader or group with a clearer error.
 func (a *queueAccess) messagesError(err error) error {
 	switch {
-	case errors.Is(err, backlog.ErrNotHere) || errors.Is(err, gateway.ErrMoved):
+	case errors.Is(err, backlog.ErrNotHere) || errors.Is(err, groupmsg.ErrMoved):
 		return cmp.Or(a.life.Partitioned(), apitypes.ErrElsewhere)
 	case errors.Is(err, raftgroup.ErrNotLeader): // The request may have taken effect.
 		return cmp.Or(a.life.Partitioned(), errors.New("another broker has become the queue's leader: try again"))

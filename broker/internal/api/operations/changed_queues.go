@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -43,16 +43,16 @@ func (s *Source) ChangedQueues() (names []apitypes.QueueName) {
 }
 
 // askForChanges asks the leaders of all groups that have queues, at the same time.
-func (s *Source) askForChanges() map[entry.GroupID]*gateway.Changes {
+func (s *Source) askForChanges() map[entry.GroupID]*groupmsg.Changes {
 	ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 	defer cancel()
-	changes, living := make(map[entry.GroupID]*gateway.Changes), s.Membership.Peers.Living()
+	changes, living := make(map[entry.GroupID]*groupmsg.Changes), s.Membership.Peers.Living()
 	var asking sync.WaitGroup
 	for id, w := range s.Gateways.All() {
 		if read(s, func(state *topology.State) int { return state.Registry().QueuesIn(id) }) == 0 {
 			continue
 		}
-		c := &gateway.Changes{All: true}
+		c := &groupmsg.Changes{All: true}
 		changes[id] = c
 		if leader, members := s.Home(id); stateOf(leader, members, living) == "running" {
 			asking.Go(func() { *c = w.Requests.Changes(ctx, s.cursors[id]) })

@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -42,7 +43,7 @@ func (s *Source) LedQueues() []apitypes.Queue {
 		}
 		return !leads[q.Group]
 	})
-	queues := s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+	queues := s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]groupmsg.QueueCounts, uint64) {
 		return s.ownCounts(id, ids, (*queuegroup.Counts).CountSinceLead)
 	})
 	s.addPriorities(records, queues)
@@ -50,7 +51,7 @@ func (s *Source) LedQueues() []apitypes.Queue {
 }
 
 // addPriorities sets ReadyByPriority in queues that this broker leads. These counts are not part of
-// gateway.QueueCounts, because they take longer to read and no other broker needs them.
+// groupmsg.QueueCounts, because they take longer to read and no other broker needs them.
 func (s *Source) addPriorities(records []*topology.Queue, queues []apitypes.Queue) {
 	indexes := make(map[entry.GroupID][]int)
 	for i, q := range records {
@@ -172,7 +173,7 @@ func (s *Source) Holders(vhost, name string) []apitypes.Holder {
 // describe returns the queues with their counts. The running totals, such as the number of acks,
 // survive leader changes.
 func (s *Source) describe(records []*topology.Queue) []apitypes.Queue {
-	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]gateway.QueueCounts, uint64) {
+	return s.describeWith(records, func(id entry.GroupID, ids []entry.QueueID) ([]groupmsg.QueueCounts, uint64) {
 		counts, term := s.counts(id, ids, s.Membership.Peers.Living())
 		for i, q := range ids {
 			s.Counters.Totals.Record(q, counting.Epoch(id, term, &counts[i]), &counts[i])
@@ -183,7 +184,7 @@ func (s *Source) describe(records []*topology.Queue) []apitypes.Queue {
 
 // describeWith is like describe, but gets the counts from the given function. It calls that function
 // once per group, concurrently.
-func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []gateway.QueueCounts, term uint64)) []apitypes.Queue {
+func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupID, []entry.QueueID) (counts []groupmsg.QueueCounts, term uint64)) []apitypes.Queue {
 	if len(records) == 0 {
 		return nil // The broker may be starting.
 	}
@@ -246,7 +247,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 
 // addMessages adds a group's message counts to q. It divides the bytes in proportion to the counts,
 // because the bytes of ready, unacked and delayed messages are not tracked separately.
-func addMessages(q *apitypes.Queue, c *gateway.QueueCounts, clock *clustertime.Clock) {
+func addMessages(q *apitypes.Queue, c *groupmsg.QueueCounts, clock *clustertime.Clock) {
 	q.ExtraMemory += c.ExtraMemory
 	if all := c.Messages(); all > 0 {
 		bytesOf := func(messages uint64) uint64 { return uint64(float64(c.Bytes) * float64(messages) / float64(all)) }
@@ -293,7 +294,7 @@ func stateOf(leader string, members, living []string) string {
 
 // counts asks the group's leader for the counts of queues, and also returns the leader's
 // term. The term is 0 if no leader answered, or if the term changed during the call.
-func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []gateway.QueueCounts, term uint64) {
+func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) (counts []groupmsg.QueueCounts, term uint64) {
 	leader, _ := s.Home(id)
 	w := s.Gateways.Get(id)
 	if w == nil || leader == s.Name || !slices.Contains(living, leader) {
@@ -314,21 +315,21 @@ func (s *Source) counts(id entry.GroupID, ids []entry.QueueID, living []string) 
 
 // ownCounts is like counts, but reads this broker's replica. A mirror knows how many messages there
 // are, but not which are unacked. If this broker has no replica, all counts are zero.
-func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Counts, entry.QueueID) gateway.QueueCounts) (counts []gateway.QueueCounts, term uint64) {
-	counts = make([]gateway.QueueCounts, len(ids))
+func (s *Source) ownCounts(id entry.GroupID, ids []entry.QueueID, count func(*queuegroup.Counts, entry.QueueID) groupmsg.QueueCounts) (counts []groupmsg.QueueCounts, term uint64) {
+	counts = make([]groupmsg.QueueCounts, len(ids))
 	g := s.QueueGroups.Get(id)
 	if g == nil {
 		return counts, 0
 	}
 	type reading struct {
-		counts []gateway.QueueCounts
+		counts []groupmsg.QueueCounts
 		term   uint64
 	}
 	for start := 0; start < len(ids); start += gateway.MaxCounted { // The loop does other work in between.
 		part := ids[start:min(start+gateway.MaxCounted, len(ids))]
 		ctx, cancel := context.WithTimeout(s.Life.Context(), answerTime)
 		own, err := raftgroup.AskReadOnly(ctx, g.Loop(), func() reading {
-			r := reading{make([]gateway.QueueCounts, len(part)), g.Loop().Term()}
+			r := reading{make([]groupmsg.QueueCounts, len(part)), g.Loop().Term()}
 			for i, q := range part {
 				r.counts[i] = count(g.Counts, q)
 			}

@@ -32,6 +32,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -118,7 +119,7 @@ type Source struct {
 	isOpen    atomic.Bool
 	hasServer atomic.Bool
 	names     atomic.Pointer[queueNames]
-	cursors   map[entry.GroupID]gateway.Cursor // owned by the caller of ChangedQueues
+	cursors   map[entry.GroupID]groupmsg.Cursor // owned by the caller of ChangedQueues
 	messaging *messaging.Service
 	servers   servers.All
 	plugins   PluginSwitch

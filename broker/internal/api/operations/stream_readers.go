@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/broker/internal/protocol/listeners"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -86,7 +87,7 @@ func (s *Source) measureGroup(ctx context.Context, id entry.GroupID, streams rea
 	}
 }
 
-func measureStream(ctx context.Context, leader *gateway.Client, q entry.QueueID, counts *gateway.QueueCounts, readers []*messaging.LiveReader) {
+func measureStream(ctx context.Context, leader *gateway.Client, q entry.QueueID, counts *groupmsg.QueueCounts, readers []*messaging.LiveReader) {
 	first, next := counts.FirstOffset, counts.NextOffset()
 	stream := queue.StreamInfo{First: first, Next: next}
 	if next >= chunks.JumpSize { // Only then can the stream have a jump.
@@ -231,7 +232,7 @@ func (s *Source) StreamReplica(name apitypes.QueueName) (apitypes.StreamReplica,
 	return own, true
 }
 
-func streamOf(c *gateway.QueueCounts) *apitypes.QueueStream {
+func streamOf(c *groupmsg.QueueCounts) *apitypes.QueueStream {
 	next := c.NextOffset()
 	return &apitypes.QueueStream{First: c.FirstOffset, Next: next, Committed: int64(next) - 1, Segments: c.Segments}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -36,7 +37,7 @@ func (a *ClusterAdmin) Transfer(ctx context.Context, group uint32, to string) er
 		return apitypes.Refused("%s has no replica of group %d; the replicas are on %s", to, group, strings.Join(a.layout.BrokersOf(w.Group), ", "))
 	}
 	err := w.Transfer(ctx, to)
-	var refusal gateway.RemoteError
+	var refusal groupmsg.RemoteError
 	for deadline := time.Now().Add(transferPatience); errors.As(err, &refusal) && time.Now().Before(deadline); {
 		if !slices.Contains(a.cluster.Peers.Living(), to) || base.Sleep(ctx, transferPause) != nil {
 			break

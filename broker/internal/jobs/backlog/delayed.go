@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -92,7 +92,7 @@ func (s *Store) EndDelays(ctx context.Context, q *topology.Queue, cancel bool, r
 	case result.Code == queue.Full:
 		done.Next, done.Full = nil, queueargs.DescribeLimits(queueargs.Settings(q))
 	default:
-		err = gateway.ErrMoved // If the queue was deleted instead, the next attempt says so.
+		err = groupmsg.ErrMoved // If the queue was deleted instead, the next attempt says so.
 	}
 	return done, err
 }

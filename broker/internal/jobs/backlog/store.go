@@ -26,6 +26,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
@@ -188,7 +189,7 @@ func (s *Store) each(ctx context.Context, q *topology.Queue, wanted Selection, b
 			content, err := reader.Content(q.Group, m.Ref)
 			switch {
 			case errors.Is(err, log.ErrNotFound) && s.hasMoved(q):
-				return part, gateway.ErrMoved
+				return part, groupmsg.ErrMoved
 			case errors.Is(err, log.ErrNotFound):
 				continue // The message has left the queue meanwhile.
 			case err != nil:

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -138,7 +138,7 @@ func (s *Store) captureAll(ctx context.Context, selected topology.Selection) ([]
 	if err != nil {
 		return nil, err
 	}
-	request := gateway.CopyRequest{Selected: selected}
+	request := groupmsg.CopyRequest{Selected: selected}
 	request.Follow = selected.Queue == "" && len(groups) > 1
 	backlogs, err := s.capture(ctx, groups, request)
 	if err == nil && request.Follow {
@@ -192,7 +192,7 @@ func mayHaveMoved(before, after *topology.Queue) bool {
 }
 
 // capture captures the groups concurrently. On an error it still returns the backlogs that were captured.
-func (s *Store) capture(ctx context.Context, groups []entry.GroupID, request gateway.CopyRequest) ([]bodies.Backlog, error) {
+func (s *Store) capture(ctx context.Context, groups []entry.GroupID, request groupmsg.CopyRequest) ([]bodies.Backlog, error) {
 	backlogs, errs := make([]bodies.Backlog, len(groups)), make([]error, len(groups))
 	var capturing sync.WaitGroup
 	for i, id := range groups {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -37,7 +37,7 @@ type Metadata interface {
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
 	// QueueCounts returns the numbers of ready messages and of consumers of q. The argument r says how exact they
 	// must be. The error is queue.ErrNoQueue when q is registered but its group does not have it.
-	QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error)
+	QueueCounts(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (ready uint64, consumers int, err error)
 	// MessageCount returns the number of q's ready, unacked and delayed messages.
 	MessageCount(ctx context.Context, q *topology.Queue) (uint64, error)
 	// UnregisterMissing removes q from the registry if q does not exist in its group.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/access"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
@@ -259,7 +259,7 @@ func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
 	if !created && mustCount(d.Client, q, m) {
 		reading := d.readingFor(q, m)
-		if reading == gateway.Forecast {
+		if reading == groupmsg.Forecast {
 			d.Channel.NoteRedeclaration(q.Group)
 		}
 		ready, consumers, err := d.Client.Broker.Metadata.QueueCounts(ctx, q, reading)
@@ -280,14 +280,14 @@ func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created
 //     it before the answer.
 //   - Other clients get a Forecast, which counts uncommitted publishes as ready. Many clients redeclare a queue
 //     before each publish, and would otherwise wait for each commit.
-func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) gateway.Reading {
+func (d *Declarer) readingFor(q *topology.Queue, m QueueSpec) groupmsg.Reading {
 	switch {
 	case d.Client.IsLink:
-		return gateway.Strict
+		return groupmsg.Strict
 	case m.Passive || d.Channel.MayConsumeFrom(q.ID):
-		return gateway.Leased
+		return groupmsg.Leased
 	}
-	return gateway.Forecast
+	return groupmsg.Forecast
 }
 
 // DeleteQueue deletes a queue, if it exists, and answers with the number of its messages.

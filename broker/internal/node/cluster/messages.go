@@ -5,6 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
@@ -26,7 +27,7 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 	var err error
 	switch {
 	case len(payload) == 0:
-		err = gateway.ErrMalformed
+		err = groupmsg.ErrMalformed
 	case class != backbone.Gateway && c.takesNoEntries():
 		// The leaders get no answers either, so they stop sending entries, as they do for a dead broker. The checkpoint
 		// transfers with the sender must end, as they do when a broken lane loses messages.
@@ -45,8 +46,8 @@ func (c *Cluster) Message(class backbone.Class, from string, payload []byte) {
 			received.Consume()
 		}
 	default:
-		var m *gateway.Message
-		if m, err = gateway.ParseMessage(payload[1:]); err == nil {
+		var m groupmsg.Message
+		if m, err = groupmsg.Parse(payload[1:]); err == nil {
 			c.receiveForGateway(from, m)
 			received.Consume()
 		}
@@ -104,37 +105,31 @@ func (c *Cluster) receiveApplied(from string, a peermsg.Applied) {
 }
 
 // receiveForGateway handles a leader's message for a local gateway, or another replica's answer with bodies.
-func (c *Cluster) receiveForGateway(from string, m *gateway.Message) {
-	if m.Kind == gateway.MsgFetched || m.Kind == gateway.MsgCopied {
-		c.asker.Receive(from, m)
+func (c *Cluster) receiveForGateway(from string, m groupmsg.Message) {
+	if piece, isPiece := m.Body.(groupmsg.Piece); isPiece {
+		c.asker.Receive(from, m.Call, piece)
 	} else if client := c.Gateways.Get(m.Group); client != nil {
 		client.Receive(from, m)
 	}
 }
 
-// receiveForLeader passes a gateway's message to the server of its group. Requests for message bodies (MsgFetch and
-// MsgCopy) go to c.bodies instead.
+// receiveForLeader passes a gateway's message to the server of its group. Requests that read from a replica go to
+// c.bodies instead.
 func (c *Cluster) receiveForLeader(from string, payload []byte, received lanes.Arrival) error {
-	m, err := gateway.ParseMessage(payload)
+	m, err := groupmsg.Parse(payload)
 	if err != nil {
 		return err
 	}
+	if c.bodies.Serve(from, m) {
+		received.Consume()
+		return nil
+	}
 	server := c.Servers.Get(m.Group)
-	if m.Kind == gateway.MsgFetch {
-		c.bodies.Serve(from, m)
-		received.Consume()
-		return nil
-	}
-	if m.Kind == gateway.MsgCopy {
-		c.bodies.ServeCopy(from, m)
-		received.Consume()
-		return nil
-	}
 	if server == nil { // This broker has no replica of the group.
 		received.Consume()
 		return nil
 	}
-	answer := func(m *gateway.Message) bool { return c.Lanes.SendToGateway(from, m) }
+	answer := func(m groupmsg.Message) bool { return c.Lanes.SendToGateway(from, m) }
 	isScheduled := server.OnLoopFor(m, func() {
 		server.Receive(from, answer, m)
 		received.Consume()

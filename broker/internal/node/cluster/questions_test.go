@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
 
 // A broker that has known no leader since its start names a queue's leader "". A panic would end the broker.
@@ -14,7 +15,7 @@ func TestAQuestionToAnUnknownBrokerGetsNoAnswer(t *testing.T) {
 		if _, err := b1.Questions.Ask(t.Context(), name, []byte("question")); !errors.Is(err, gateway.ErrLaneBroken) {
 			t.Errorf("a question to %q has the error %v, want %v", name, err, gateway.ErrLaneBroken)
 		}
-		if b1.Lanes.SendTo(name, gateway.ToLeader, gateway.NewNeeded()) {
+		if b1.Lanes.SendTo(name, gateway.ToLeader, groupmsg.Message{Body: groupmsg.AskNeeded{}}) {
 			t.Errorf("a message to %q counts as sent, want it dropped", name)
 		}
 	}

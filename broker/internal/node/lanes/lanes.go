@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -61,7 +62,7 @@ func (l *Lanes) Alone() bool { return l.startsAlone && l.started.Load() == nil }
 // SendTo returns false if the message was dropped because the lane is broken or its queue is full. In that case the
 // stream of messages has a gap. It also returns false if the recipient is no member, such as "" for an unknown
 // leader.
-func (l *Lanes) SendTo(to string, direction byte, m *gateway.Message) bool {
+func (l *Lanes) SendTo(to string, direction byte, m groupmsg.Message) bool {
 	s := l.senders.Get(to)
 	if s == nil {
 		return false

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/peermsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
@@ -41,7 +42,7 @@ func newRefusingLane(err error) (*Lanes, *recorder) {
 
 func TestNoMessageOvertakesTheQueueOfAFullLane(t *testing.T) {
 	l, r := newRefusingLane(backbone.ErrFull)
-	first, second := gateway.NewNeeded(), peermsg.CatchUp{Left: 1}
+	first, second := groupmsg.Message{Body: groupmsg.AskNeeded{}}, peermsg.CatchUp{Left: 1}
 	l.SendTo("b2", gateway.ToLeader, first)
 	r.err = nil
 	l.Tell("b2", second)
@@ -52,10 +53,10 @@ func TestNoMessageOvertakesTheQueueOfAFullLane(t *testing.T) {
 
 func TestAGatewayThatMissedAMessageIsAskedOnceToResume(t *testing.T) {
 	l, r := newRefusingLane(backbone.ErrDown)
-	l.SendToGateway("b2", &gateway.Message{Kind: gateway.MsgResults, Group: 3, Term: 4})
+	l.SendToGateway("b2", groupmsg.Message{Group: 3, Term: 4, Body: groupmsg.Results{}})
 	l.SendRefusals()
 	r.err = nil
 	l.SendRefusals()
 	l.SendRefusals()
-	r.expect(t, gateway.NewNotLeader(3, 4).Append([]byte{gateway.ToGateway}))
+	r.expect(t, groupmsg.Message{Group: 3, Term: 4, Body: groupmsg.NotLeader{}}.Append([]byte{gateway.ToGateway}))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -14,7 +15,7 @@ import (
 
 // SendToGateway sends a leader's message to a gateway. If the message is lost, SendToGateway notes that the gateway
 // needs a refusal, and returns false.
-func (l *Lanes) SendToGateway(to string, m *gateway.Message) bool {
+func (l *Lanes) SendToGateway(to string, m groupmsg.Message) bool {
 	if l.SendTo(to, gateway.ToGateway, m) {
 		return true
 	}
@@ -35,7 +36,7 @@ func (l *Lanes) SendRefusals() {
 	l.mu.Unlock()
 	for _, to := range slices.Sorted(maps.Keys(refusals)) {
 		for _, g := range slices.Sorted(maps.Keys(refusals[to])) {
-			l.SendToGateway(to, gateway.NewNotLeader(g, refusals[to][g]))
+			l.SendToGateway(to, groupmsg.Message{Group: g, Term: refusals[to][g], Body: groupmsg.NotLeader{}})
 		}
 	}
 }

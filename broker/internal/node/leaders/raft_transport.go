@@ -9,7 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -71,7 +71,7 @@ func (t *raftTransport) Send(messages []*raftpb.Message) {
 func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arrival) error {
 	id, n := binary.Uvarint(payload)
 	if n <= 0 {
-		return gateway.ErrMalformed
+		return groupmsg.ErrMalformed
 	}
 	e := s.byGroup.Get(entry.GroupID(id))
 	if e == nil || s.IsFounding() { // There is no replica, or this empty broker must not vote yet.

@@ -13,6 +13,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -53,7 +54,7 @@ func newLonelyStore(t *testing.T) *lonelyStore {
 	t.Cleanup(func() { client.Stop(raftgroup.ErrStopping) })
 	s.Gateways.Put(entry.Topology, client)
 	client.SetLeader("b2", 1)
-	s.answer(gateway.NewHelloReply(1))
+	s.answer(0, groupmsg.Accepted{Greeting: 1})
 	return s
 }
 
@@ -69,22 +70,19 @@ func (s *lonelyStore) apply(ops []byte) (index uint64) {
 	return index
 }
 
-func (s *lonelyStore) answer(m *gateway.Message) {
-	m.Term = 1
-	s.Gateways.Get(entry.Topology).Receive("b2", m)
+func (s *lonelyStore) answer(call uint64, b groupmsg.Body) {
+	s.Gateways.Get(entry.Topology).Receive("b2", groupmsg.Message{Term: 1, Call: call, Body: b})
 }
 
 func (*lonelyStore) HasRoom(string, int) bool { return true }
 
-func (s *lonelyStore) SendTo(_ string, _ byte, m *gateway.Message) bool {
-	if m.Kind == gateway.MsgReadIndex {
-		reply := gateway.NewReadIndexReply(s.readIndex)
-		reply.Call = m.Call
-		go s.answer(reply)
+func (s *lonelyStore) SendTo(_ string, _ byte, m groupmsg.Message) bool {
+	if _, asks := m.Body.(groupmsg.ReadIndex); asks {
+		go s.answer(m.Call, groupmsg.Committed{Index: s.readIndex}.Reply())
 	}
-	if m.Kind == gateway.MsgSubmit && s.submissions < s.commits {
+	if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit && s.submissions < s.commits {
 		s.submissions++
-		go s.answer(gateway.NewResults(gateway.Result{Seq: s.submissions, Index: s.apply(m.SubmittedOps())}))
+		go s.answer(0, groupmsg.Results{{Seq: s.submissions, Outcome: raftgroup.Outcome{Index: s.apply(submit.Ops)}}})
 	}
 	return true
 }

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -70,18 +72,16 @@ func newHeldStore(t *testing.T, clients Observer) *heldStore {
 	return s
 }
 
-func (s *heldStore) SendTo(_ string, _ byte, m *gateway.Message) bool {
-	if m.Kind == gateway.MsgSubmit {
-		s.submitted = m.SubmittedSeq()
+func (s *heldStore) SendTo(_ string, _ byte, m groupmsg.Message) bool {
+	if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit {
+		s.submitted = submit.Seq
 	}
 	return true
 }
 
 // applyLast completes the group's last submission.
 func (s *heldStore) applyLast() {
-	m := gateway.NewResults(gateway.Result{Seq: s.submitted, Index: 1})
-	m.Term = 1
-	s.from.Receive("b2", m)
+	s.from.Receive("b2", groupmsg.Message{Term: 1, Body: groupmsg.Results{{Seq: s.submitted, Outcome: raftgroup.Outcome{Index: 1}}}})
 	synctest.Wait()
 }
 

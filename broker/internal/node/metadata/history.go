@@ -6,7 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/registry"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -45,7 +45,7 @@ func (h *Histories) bound(index uint64, histories []*topology.Queue) {
 		for _, q := range histories {
 			// The counts are not needed. The group answers this question only after this broker's earlier submissions,
 			// so the answer shows that the publishes have reached the history.
-			_, _, _ = h.contents.QueueCounts(ctx, q, gateway.Strict)
+			_, _, _ = h.contents.QueueCounts(ctx, q, groupmsg.Strict)
 		}
 	})
 }

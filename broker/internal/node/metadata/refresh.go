@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -105,12 +106,12 @@ type readIndexes struct {
 	local *replica
 }
 
-func (h readIndexes) Serve(s *gateway.Session, m *gateway.Message) {
-	if m.Kind != gateway.MsgReadIndex {
+func (h readIndexes) Serve(s *gateway.Session, m groupmsg.Message) {
+	if _, asks := m.Body.(groupmsg.ReadIndex); !asks {
 		return
 	}
-	answer := func() { s.Reply(m, gateway.NewReadIndexReply(h.local.mu.state.Applied())) }
-	if h.local.node != nil && m.IsWitnessed(h.local.node) {
+	answer := func() { s.Reply(m.Call, groupmsg.Committed{Index: h.local.mu.state.Applied()}.Reply()) }
+	if h.local.node != nil && gateway.IsWitnessed(m.Witness, h.local.node) {
 		h.local.loop.After(s.IfServed(answer)) // A mirror may have applied a proposed entry already.
 	} else {
 		s.AfterReadIndex(answer)

@@ -9,7 +9,7 @@ import (
 // This file maps each message to a frame and back. A frame has general-purpose fields (call, seq, n, m, code, text,
 // data and numbers), whose names say nothing about their content. Each kind of message uses them in its own way.
 
-// The kinds share their numbers with gateway.Kind. A new kind takes the next free number there.
+// The kinds share their numbers with those of package groupmsg. A new kind takes the next free number there.
 const (
 	kindApplied      = 24
 	kindWiped        = 25
@@ -30,7 +30,7 @@ const (
 // diskNearlyFullBit is a flag in the field n of the frame that carries a Status.
 const diskNearlyFullBit = 1
 
-// Is reports whether b begins like a message of this package, and so is no gateway.Message.
+// Is reports whether b begins like a message of this package, and so is no groupmsg.Message.
 func Is(b []byte) bool {
 	if len(b) < 2 || b[0] != protocolVersion {
 		return false

@@ -34,7 +34,7 @@ var examples = map[string]Message{
 	"answer":       Answer{Call: 3, Payload: someBytes},
 }
 
-// The encoder of gateway.Message wrote testdata/messages.txt, and older brokers still use that encoder.
+// Released brokers wrote testdata/messages.txt.
 // Add a line for a new message, but never change a line.
 func TestMessagesKeepTheirBytes(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/messages.txt")

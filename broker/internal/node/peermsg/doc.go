@@ -1,8 +1,8 @@
 // Package peermsg defines the messages between two brokers that concern no group, such as those about
 // health, membership and sites. Each message is a type of its own.
 //
-// The messages share a lane with gateway.Message, behind the byte gateway.ToGateway. Older brokers decode
-// them as a gateway.Message. So they keep its layout, with a 0 for each field that they don't use:
+// The messages share a lane with groupmsg.Message, behind the byte gateway.ToGateway. They have
+// its layout, with a 0 for each field that they don't use:
 //
 //	version | kind | header: 19 numbers | text | data | 0 | count | numbers | 0 0 0 0
 //

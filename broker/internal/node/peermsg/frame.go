@@ -12,7 +12,7 @@ import (
 // errMalformed is returned for a message that can't be decoded.
 var errMalformed = errors.New("broker: malformed message between brokers")
 
-// protocolVersion must equal the version of gateway.Message, because older brokers decode these messages as that type.
+// protocolVersion must equal that of package groupmsg, whose messages share the lane.
 const protocolVersion = 5
 
 // frame holds the fields of the encoding that these messages use. Their meaning depends on the kind.
@@ -36,7 +36,7 @@ const (
 	headerFields = 19
 )
 
-// trailingLists is the number of empty lists that end a frame. Only a gateway.Message fills them.
+// trailingLists is the number of empty lists that end a frame. Only a groupmsg.Message fills them.
 const trailingLists = 4
 
 func (f *frame) append(dst []byte) []byte {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -287,7 +288,7 @@ func (m *oldMove) end(ctx context.Context) error {
 	return nil
 }
 
-func (m *oldMove) count(ctx context.Context, in *gateway.Client) (gateway.QueueCounts, error) {
+func (m *oldMove) count(ctx context.Context, in *gateway.Client) (groupmsg.QueueCounts, error) {
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
 	return in.Here.Count(ctx, m.queue.ID)

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
@@ -17,19 +18,19 @@ import (
 type scriptedPeer struct {
 	Peers
 	source *Source
-	pieces func(request *gateway.Message) []*gateway.Message
+	pieces func(request groupmsg.Message) []groupmsg.Message
 }
 
 func (scriptedPeer) ReachableReplicas(entry.GroupID) []string { return []string{"b2"} }
 
-func (p scriptedPeer) SendTo(to string, _ byte, request *gateway.Message) bool {
+func (p scriptedPeer) SendTo(to string, _ byte, request groupmsg.Message) bool {
 	for _, piece := range p.pieces(request) {
-		p.source.Asker.Receive(to, piece)
+		p.source.Asker.Receive(to, piece.Call, piece.Body.(groupmsg.Piece))
 	}
 	return true
 }
 
-func scriptedSource(pieces func(*gateway.Message) []*gateway.Message) *Source {
+func scriptedSource(pieces func(groupmsg.Message) []groupmsg.Message) *Source {
 	s := New(Config{Gateways: &base.Table[entry.GroupID, *gateway.Client]{}})
 	s.Gateways.Put(1, gateway.NewClient(gateway.Config{Group: 1}))
 	s.Peers = scriptedPeer{source: s, pieces: pieces}
@@ -37,23 +38,27 @@ func scriptedSource(pieces func(*gateway.Message) []*gateway.Message) *Source {
 	return s
 }
 
+func pieceOf(request groupmsg.Message, offset int, data string) groupmsg.Message {
+	return request.Answer(groupmsg.Piece{Offset: offset, Data: []byte(data)})
+}
+
 func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 	refs := []entry.Ref{{Size: 1}, {Size: 3}}
-	request := gateway.NewFetch(1, 1, refs)
-	first, second := gateway.NewPiece(request, 0, 0, []byte("ab")), gateway.NewPiece(request, 2, 0, []byte("cd"))
+	request := groupmsg.Message{Body: groupmsg.BodyRequest{Refs: refs}}
+	first, second := pieceOf(request, 0, "ab"), pieceOf(request, 2, "cd")
 	for name, c := range map[string]struct {
-		pieces []*gateway.Message
+		pieces []groupmsg.Message
 		want   error
 	}{
-		"all pieces arrive":          {[]*gateway.Message{first, second}, nil},
-		"the first piece is missing": {[]*gateway.Message{second}, gateway.ErrLaneBroken},
-		"the last piece is too long": {[]*gateway.Message{first, gateway.NewPiece(request, 2, 0, []byte("cde"))}, gateway.ErrLaneBroken},
-		"a message was deleted":      {[]*gateway.Message{first, gateway.NewFailedPiece(request, log.ErrNotFound)}, log.ErrNotFound},
-		"the peer's disk fails":      {[]*gateway.Message{gateway.NewFailedPiece(request, errors.New("disk"))}, gateway.RemoteError("disk")},
+		"all pieces arrive":          {[]groupmsg.Message{first, second}, nil},
+		"the first piece is missing": {[]groupmsg.Message{second}, gateway.ErrLaneBroken},
+		"the last piece is too long": {[]groupmsg.Message{first, pieceOf(request, 2, "cde")}, gateway.ErrLaneBroken},
+		"a message was deleted":      {[]groupmsg.Message{first, request.Failure(log.ErrNotFound)}, log.ErrNotFound},
+		"the peer's disk fails":      {[]groupmsg.Message{request.Failure(errors.New("disk"))}, groupmsg.RemoteError("disk")},
 	} {
-		s := scriptedSource(func(request *gateway.Message) []*gateway.Message {
-			for _, piece := range c.pieces {
-				piece.Call = request.Call
+		s := scriptedSource(func(request groupmsg.Message) []groupmsg.Message {
+			for i := range c.pieces {
+				c.pieces[i].Call = request.Call
 			}
 			return c.pieces
 		})
@@ -67,16 +72,16 @@ func TestAFetchNeedsAllItsPiecesInOrder(t *testing.T) {
 func TestAnAnswerForTheFormerProcessMatchesNoFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refs := []entry.Ref{{Size: 1}}
-		var late []*gateway.Message
-		former := scriptedSource(func(m *gateway.Message) []*gateway.Message {
-			late = append(late, gateway.NewPiece(m, 0, 0, []byte("a")))
+		var late []groupmsg.Message
+		former := scriptedSource(func(m groupmsg.Message) []groupmsg.Message {
+			late = append(late, pieceOf(m, 0, "a"))
 			return nil
 		})
 		if _, err := former.fetchFrom(t.Context(), "b2", 1, refs); err == nil {
 			t.Fatal("the fetch without an answer has succeeded")
 		}
-		next := scriptedSource(func(m *gateway.Message) []*gateway.Message {
-			return append(late, gateway.NewPiece(m, 0, 0, []byte("b")))
+		next := scriptedSource(func(m groupmsg.Message) []groupmsg.Message {
+			return append(late, pieceOf(m, 0, "b"))
 		})
 		if got, err := next.fetchFrom(t.Context(), "b2", 1, refs); err != nil || string(got[0]) != "b" {
 			t.Errorf("fetchFrom = %q, %v; want the body b", got, err)
@@ -86,8 +91,8 @@ func TestAnAnswerForTheFormerProcessMatchesNoFetch(t *testing.T) {
 
 // Regression test: the returned error used to wrap a nil error, so it did not state a cause.
 func TestABacklogWithoutItsSizeIsMalformed(t *testing.T) {
-	s := scriptedSource(func(m *gateway.Message) []*gateway.Message { return []*gateway.Message{gateway.NewPiece(m, 0, 0, nil)} })
-	if _, err := s.captureElsewhere(t.Context(), 1, gateway.CopyRequest{Index: 1}); !errors.Is(err, gateway.ErrMalformed) {
+	s := scriptedSource(func(m groupmsg.Message) []groupmsg.Message { return []groupmsg.Message{m.Answer(groupmsg.Piece{})} })
+	if _, err := s.captureElsewhere(t.Context(), 1, groupmsg.CopyRequest{Index: 1}); !errors.Is(err, groupmsg.ErrMalformed) {
 		t.Errorf("opening the backlog returned %v, want ErrMalformed", err)
 	}
 }

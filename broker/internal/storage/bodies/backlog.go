@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -23,7 +23,7 @@ import (
 type Backlog interface {
 	// Complete adds the messages that the group has committed since the backlog was opened.
 	Complete(context.Context) error
-	Size() gateway.BacklogSize
+	Size() groupmsg.BacklogSize
 	// Next returns the next messages in package backupfile's encoding, or io.EOF at the end. The bytes
 	// are valid until the next call. The parts of streams come first: see backupfile.IsStreamPart.
 	Next() ([]byte, error)
@@ -42,7 +42,7 @@ const (
 // If not, it reads another broker's replica. The group keeps running meanwhile.
 //
 // The request selects the queues. If it has Follow set, the caller must call Complete before it reads.
-func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (_ Backlog, err error) {
+func (s *Source) Backlog(ctx context.Context, id entry.GroupID, r groupmsg.CopyRequest) (_ Backlog, err error) {
 	if r.Index, err = s.commitBarrier(ctx, id); err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func (s *Source) commitBarrier(ctx context.Context, id entry.GroupID) (index uin
 // ErrNoReplica is returned when this broker has no replica of a group and can't ask another broker.
 var ErrNoReplica = errors.New("no replica on this broker")
 
-func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (*localBacklog, error) {
+func (s *Source) captureHere(ctx context.Context, id entry.GroupID, r groupmsg.CopyRequest) (*localBacklog, error) {
 	g := s.Groups.Get(id)
 	if g == nil {
 		return nil, fmt.Errorf("group %d: %w", id, ErrNoReplica)
@@ -143,8 +143,8 @@ func (b *localBacklog) completeAt(ctx context.Context, index uint64) error {
 }
 
 // Size implements Backlog.
-func (b *localBacklog) Size() gateway.BacklogSize {
-	return gateway.BacklogSize{Messages: b.Messages(), Bytes: b.Bytes(), Delayed: b.Delayed(), Returned: b.Returned()}
+func (b *localBacklog) Size() groupmsg.BacklogSize {
+	return groupmsg.BacklogSize{Messages: b.Messages(), Bytes: b.Bytes(), Delayed: b.Delayed(), Returned: b.Returned()}
 }
 
 // Next implements Backlog.

@@ -17,17 +17,17 @@
 // replica. If the local replica has not applied a delivery's entry yet, the reader waits until it has.
 // A sick broker fetches the body instead.
 //
-// A fetch (gateway.MsgFetch) requests several bodies at once, including those for the connection's
-// next deliveries. The answer comes in pieces (gateway.MsgFetched). The leader is asked first, then
+// A fetch (groupmsg.BodyRequest) requests several bodies at once, including those for the connection's
+// next deliveries. The answer comes in pieces (groupmsg.Piece). The leader is asked first, then
 // the other replicas in turn. No group's loop ever waits for a disk or a lane to get a body.
 //
 // A reader that meets a damaged entry waits until package damage has mended it, or has set its messages aside.
 //
 // A Backlog reads all messages of a group for a backup, in log order. If this broker has no replica,
-// the Backlog requests the messages piece by piece from another broker (gateway.MsgCopy).
+// the Backlog requests the messages piece by piece from another broker (groupmsg.CopyRequest).
 //
 // A StreamReader reads a stream's chunks from this broker's files (package streamfiles). If the broker has no
-// replica, or a damaged one, the reader fetches them, also with gateway.MsgFetch. If no replica sends a chunk, a probe
+// replica, or a damaged one, the reader fetches them, with groupmsg.ChunkRequest. If no replica sends a chunk, a probe
 // asks each replica where its next good chunk begins (probe.go). A reader skips the chunks that all replicas lack.
 //
 // Package cluster creates the Source of a clustered broker and passes the fetch messages to that

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
 )
@@ -38,7 +39,7 @@ func (s *Source) FetchEntry(ctx context.Context, g entry.GroupID, at entry.Posit
 	for _, from := range others {
 		a, err := gateway.Answer{}, gateway.ErrLaneBroken
 		if s.Context.Err() == nil && s.Peers.Trusted(from) {
-			request := gateway.NewFetchEntry(g, s.Asker.NextCall(), gateway.EntryRequest{Position: at, Members: version})
+			request := s.Asker.NewRequest(g, groupmsg.EntryRequest{Position: at, Members: version})
 			a, err = s.Asker.Ask(ctx, gateway.Question{To: from, Request: request, Patience: runTimeout})
 		}
 		if err == nil {
@@ -52,7 +53,7 @@ func (s *Source) FetchEntry(ctx context.Context, g entry.GroupID, at entry.Posit
 }
 
 // sendEntry answers FetchEntry. The error log.ErrNotFound says that this replica will never have a good copy.
-func (s *Source) sendEntry(to string, m *gateway.Message, r gateway.EntryRequest) error {
+func (s *Source) sendEntry(to string, m groupmsg.Message, r groupmsg.EntryRequest) error {
 	if s.log == nil {
 		return errIncompleteReplica
 	}
@@ -76,7 +77,7 @@ func (s *Source) sendEntry(to string, m *gateway.Message, r gateway.EntryRequest
 	}
 	for from := 0; ; from += pieceBytes {
 		end := min(from+pieceBytes, len(e.Payload))
-		if err := s.sendPiece(to, gateway.NewEntryPiece(m, e, from, end)); err != nil || end == len(e.Payload) {
+		if err := s.sendPiece(to, m, groupmsg.EntryPiece(e, from, end)); err != nil || end == len(e.Payload) {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
@@ -83,7 +84,8 @@ func (s *Source) fetchFrom(ctx context.Context, from string, g entry.GroupID, re
 	for _, ref := range refs {
 		total += int(ref.Size)
 	}
-	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewFetch(g, s.Asker.NextCall(), refs), Size: total, Patience: pieceTimeout})
+	request := s.Asker.NewRequest(g, groupmsg.BodyRequest{Refs: refs})
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: request, Size: total, Patience: pieceTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
@@ -23,7 +24,7 @@ func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Pr
 	}
 	others, version := s.Peers.OtherReplicas(g)
 	for _, from := range others {
-		finding, err := s.probe(ctx, from, g, gateway.ProbeRequest{Probe: p, Members: version})
+		finding, err := s.probe(ctx, from, g, groupmsg.ProbeRequest{Probe: p, Members: version})
 		if err != nil {
 			silence = errors.Join(silence, fmt.Errorf("%s: %w", from, err))
 			continue
@@ -36,11 +37,11 @@ func (s *Source) ProbeReplicas(ctx context.Context, g entry.GroupID, p chunks.Pr
 	return found, silence
 }
 
-func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gateway.ProbeRequest) (chunks.Finding, error) {
+func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r groupmsg.ProbeRequest) (chunks.Finding, error) {
 	if s.Context.Err() != nil || !s.Peers.Trusted(from) {
 		return chunks.Finding{}, gateway.ErrLaneBroken
 	}
-	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewProbe(g, s.Asker.NextCall(), r), Patience: runTimeout})
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: s.Asker.NewRequest(g, r), Patience: runTimeout})
 	if err != nil {
 		return chunks.Finding{}, err
 	}
@@ -49,14 +50,14 @@ func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r gate
 	}
 	data, err := streamfiles.Verified(a.Bytes)
 	if err == nil && chunks.Chunk(data).First() != r.At.Offset {
-		return chunks.Finding{}, gateway.ErrMalformed
+		return chunks.Finding{}, groupmsg.ErrMalformed
 	}
 	return chunks.Finding{Data: data}, err
 }
 
 // sendFinding answers another broker's probe. That broker must know all replicas that this one knows, because
 // it may accept a gap once those that it knows have answered.
-func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeRequest) error {
+func (s *Source) sendFinding(to string, m groupmsg.Message, r groupmsg.ProbeRequest) error {
 	group := s.Groups.Get(m.Group)
 	if group == nil || group.Streams() == nil {
 		return errIncompleteReplica
@@ -73,7 +74,7 @@ func (s *Source) sendFinding(to string, m *gateway.Message, r gateway.ProbeReque
 		return err
 	}
 	if len(found.Data) == 0 {
-		return s.sendPiece(to, gateway.NewGapPiece(m, found.Gap))
+		return s.sendPiece(to, m, groupmsg.GapPiece(found.Gap))
 	}
 	return s.sendPieces(to, m, chunks.Run{Place: r.At.Place, Data: found.Data})
 }

@@ -70,7 +70,7 @@ func (r *Reader) Content(g entry.GroupID, ref entry.Ref) (entry.Content, error) 
 
 func (r *Reader) readEncoded(g entry.GroupID, ref entry.Ref) ([]byte, error) {
 	if w := r.source.Gateways.Get(g); w != nil {
-		if b, ok := w.TakeBody(ref); ok {
+		if b, ok := w.Inline.Take(ref); ok {
 			return b, nil
 		}
 	}
@@ -258,7 +258,7 @@ func (r *Reader) refsToFetch(w *gateway.Client, g entry.GroupID, ref entry.Ref) 
 		if size += int(at.Size); size > maxFetchBytes {
 			break
 		}
-		if any && of == g && !w.HasBody(at) && !slices.Contains(refs, at) {
+		if any && of == g && !w.Inline.Has(at) && !slices.Contains(refs, at) {
 			refs = append(refs, at)
 		}
 	}

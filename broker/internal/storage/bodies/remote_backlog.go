@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -27,7 +28,7 @@ var errBacklogClosed = errors.New("broker: the backlog was closed")
 
 // captureElsewhere requests a group's backlog from the brokers that have a replica of the group. It
 // asks the leader first.
-func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r gateway.CopyRequest) (Backlog, error) {
+func (s *Source) captureElsewhere(ctx context.Context, id entry.GroupID, r groupmsg.CopyRequest) (Backlog, error) {
 	err := fmt.Errorf("group %d: no broker that has a replica can be reached", id)
 	for attempt := range s.Peers.ReachableReplicas(id) {
 		b := &remoteBacklog{source: s, from: s.chooseBroker(id, attempt), group: id, call: s.Asker.NextCall()}
@@ -55,10 +56,10 @@ type remoteBacklog struct {
 	group   entry.GroupID
 	call    uint64
 	asked   uint64
-	size    gateway.BacklogSize
+	size    groupmsg.BacklogSize
 }
 
-func (b *remoteBacklog) Size() gateway.BacklogSize { return b.size }
+func (b *remoteBacklog) Size() groupmsg.BacklogSize { return b.size }
 
 // Complete implements Backlog.
 func (b *remoteBacklog) Complete(ctx context.Context) error {
@@ -66,7 +67,7 @@ func (b *remoteBacklog) Complete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a, err := b.ask(gateway.CopyRequest{Complete: true, Index: index})
+	a, err := b.ask(groupmsg.CopyRequest{Complete: true, Index: index})
 	if err == nil {
 		b.size, err = a.Last.BacklogSize()
 	}
@@ -78,7 +79,7 @@ func (b *remoteBacklog) Complete(ctx context.Context) error {
 
 // Next implements Backlog.
 func (b *remoteBacklog) Next() ([]byte, error) {
-	a, err := b.ask(gateway.CopyRequest{})
+	a, err := b.ask(groupmsg.CopyRequest{})
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("group %d, read from %s: %w", b.group, b.from, err)
@@ -89,26 +90,30 @@ func (b *remoteBacklog) Next() ([]byte, error) {
 }
 
 func (b *remoteBacklog) Close() {
-	b.send(gateway.CopyRequest{Close: true})
+	b.send(groupmsg.CopyRequest{Close: true})
 	b.cancel()
 }
 
-func (b *remoteBacklog) send(r gateway.CopyRequest) {
-	b.source.Peers.SendTo(b.from, gateway.ToLeader, gateway.NewCopy(b.group, b.call, r))
+func (b *remoteBacklog) message(r groupmsg.CopyRequest) groupmsg.Message {
+	return groupmsg.Message{Group: b.group, Call: b.call, Body: r}
+}
+
+func (b *remoteBacklog) send(r groupmsg.CopyRequest) {
+	b.source.Peers.SendTo(b.from, gateway.ToLeader, b.message(r))
 }
 
 // keepAlive sends keep-alives to the serving broker until the backlog is closed.
 func (b *remoteBacklog) keepAlive() {
 	for base.Sleep(b.context, keepAliveInterval) == nil && b.source.Context.Err() == nil {
-		b.send(gateway.CopyRequest{KeepAlive: true})
+		b.send(groupmsg.CopyRequest{KeepAlive: true})
 	}
 }
 
 // ask numbers a request, sends it and waits for its answer.
-func (b *remoteBacklog) ask(r gateway.CopyRequest) (gateway.Answer, error) {
+func (b *remoteBacklog) ask(r groupmsg.CopyRequest) (gateway.Answer, error) {
 	b.asked++
 	r.Seq = b.asked
-	return b.source.Asker.Ask(b.context, gateway.Question{To: b.from, Request: gateway.NewCopy(b.group, b.call, r), Patience: copyTimeout})
+	return b.source.Asker.Ask(b.context, gateway.Question{To: b.from, Request: b.message(r), Patience: copyTimeout})
 }
 
 type servedKey struct {
@@ -123,10 +128,10 @@ type served struct {
 	idle    *time.Timer
 }
 
-// ServeCopy answers a request from another broker that is reading a local backlog. A separate
+// serveCopy answers a request from another broker that is reading a local backlog. A separate
 // goroutine reads from the disk, and waits until the lane to that broker has room for the answer.
-func (s *Source) ServeCopy(to string, m *gateway.Message) {
-	key, r := servedKey{to, m.Call}, m.CopyRequest()
+func (s *Source) serveCopy(to string, m groupmsg.Message, r groupmsg.CopyRequest) {
+	key := servedKey{to, m.Call}
 	switch {
 	case r.Close:
 		s.Spawn(func() { s.closeServed(key) })
@@ -136,7 +141,7 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 		s.Spawn(func() {
 			if err := s.answerCopy(key, m, r); err != nil {
 				s.closeServed(key)
-				s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
+				s.Peers.SendTo(to, gateway.ToGateway, m.Failure(err))
 			}
 		})
 	}
@@ -144,7 +149,7 @@ func (s *Source) ServeCopy(to string, m *gateway.Message) {
 
 // answerCopy opens a backlog on the first request. On later requests it sends the backlog's next
 // messages.
-func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyRequest) error {
+func (s *Source) answerCopy(key servedKey, m groupmsg.Message, r groupmsg.CopyRequest) error {
 	if r.Seq == 1 {
 		b, err := s.captureHere(s.Context, m.Group, r)
 		if err != nil {
@@ -153,10 +158,10 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 		s.mu.Lock()
 		s.mu.served[key] = &served{backlog: b, idle: time.AfterFunc(copyIdle, func() { s.closeServed(key) })}
 		s.mu.Unlock()
-		return s.sendPiece(key.to, gateway.NewBacklogSize(m, b.Size()))
+		return s.sendPiece(key.to, m, groupmsg.SizePiece(b.Size()))
 	}
 	if r.Complete {
-		var size gateway.BacklogSize
+		var size groupmsg.BacklogSize
 		err := s.useServed(key, func(b *localBacklog) error {
 			err := b.completeAt(s.Context, r.Index)
 			size = b.Size()
@@ -165,7 +170,7 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 		if err != nil {
 			return err
 		}
-		return s.sendPiece(key.to, gateway.NewBacklogSize(m, size))
+		return s.sendPiece(key.to, m, groupmsg.SizePiece(size))
 	}
 	whole, err := s.readServed(key)
 	if errors.Is(err, io.EOF) {
@@ -175,7 +180,8 @@ func (s *Source) answerCopy(key servedKey, m *gateway.Message, r gateway.CopyReq
 	}
 	for sent := 0; ; sent += pieceBytes {
 		end := min(sent+pieceBytes, len(whole))
-		if err := s.sendPiece(key.to, gateway.NewPiece(m, sent, len(whole), whole[sent:end])); err != nil || end == len(whole) {
+		piece := groupmsg.Piece{Offset: sent, Total: len(whole), Data: whole[sent:end]}
+		if err := s.sendPiece(key.to, m, piece); err != nil || end == len(whole) {
 			return err
 		}
 	}

@@ -2,8 +2,10 @@ package bodies
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 const (
@@ -11,23 +13,31 @@ const (
 	pieceBytes = 512 << 10
 )
 
-// Serve answers another broker's request to fetch message bodies, chunks or an entry. A separate goroutine reads the
-// disk and waits until the lane can accept the data.
-func (s *Source) Serve(to string, m *gateway.Message) {
+// Serve answers another broker's request for message bodies, chunks, an entry or a backlog. It returns false for any
+// other message. A separate goroutine reads the disk and waits until the lane can accept the data.
+func (s *Source) Serve(to string, m groupmsg.Message) bool {
+	switch request := m.Body.(type) {
+	case groupmsg.BodyRequest:
+		s.answerLater(to, m, func() error { return s.sendBodies(to, m, request.Refs) })
+	case groupmsg.ChunkRequest:
+		s.answerLater(to, m, func() error { return s.sendRun(to, m, request) })
+	case groupmsg.ProbeRequest:
+		s.answerLater(to, m, func() error { return s.sendFinding(to, m, request) })
+	case groupmsg.EntryRequest:
+		s.answerLater(to, m, func() error { return s.sendEntry(to, m, request) })
+	case groupmsg.CopyRequest:
+		s.serveCopy(to, m, request)
+	default:
+		return false
+	}
+	return true
+}
+
+// answerLater calls send on a goroutine of its own, and tells the asking broker if that fails.
+func (s *Source) answerLater(to string, m groupmsg.Message, send func() error) {
 	s.Spawn(func() {
-		var err error
-		if wanted, isEntry := m.EntryRequest(); isEntry {
-			err = s.sendEntry(to, m, wanted)
-		} else if probe, isProbe := m.ProbeRequest(); isProbe {
-			err = s.sendFinding(to, m, probe)
-		} else if request, ofStream := m.ChunkRequest(); ofStream {
-			err = s.sendRun(to, m, request)
-		} else if s.beginServing() {
-			defer s.endServing()
-			err = s.sendBodies(to, m)
-		}
-		if err != nil {
-			s.Peers.SendTo(to, gateway.ToGateway, gateway.NewFailedPiece(m, err))
+		if err := send(); err != nil {
+			s.Peers.SendTo(to, gateway.ToGateway, m.Failure(err))
 		}
 	})
 }
@@ -45,7 +55,11 @@ func (s *Source) beginServing() bool {
 func (s *Source) endServing() { <-s.serving }
 
 // sendBodies sends the bodies that a broker asks for, in pieces.
-func (s *Source) sendBodies(to string, m *gateway.Message) error {
+func (s *Source) sendBodies(to string, m groupmsg.Message, refs []entry.Ref) error {
+	if !s.beginServing() {
+		return nil // The broker stops.
+	}
+	defer s.endServing()
 	if !s.has(m.Group) {
 		return errIncompleteReplica
 	}
@@ -53,13 +67,9 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 	var piece []byte
 	sent := 0
 	send := func() error {
-		err := s.sendPiece(to, gateway.NewPiece(m, sent, 0, piece))
+		err := s.sendPiece(to, m, groupmsg.Piece{Offset: sent, Data: piece})
 		sent, piece = sent+len(piece), piece[:0]
 		return err
-	}
-	refs, ok := m.Refs()
-	if !ok {
-		return gateway.ErrMalformed
 	}
 	for _, ref := range refs {
 		body, err := reader.readLocal(m.Group, ref)
@@ -87,14 +97,13 @@ func (s *Source) sendBodies(to string, m *gateway.Message) error {
 }
 
 // sendPiece sends a piece of an answer, once the lane has room for the piece.
-func (s *Source) sendPiece(to string, piece *gateway.Message) error {
-	_, _, data := piece.Piece()
+func (s *Source) sendPiece(to string, request groupmsg.Message, piece groupmsg.Piece) error {
 	hasRoom := false
 	_ = base.Await(s.Context, s.Peers.NextRoom, func() bool {
-		hasRoom = s.Peers.HasRoom(to, len(data))
+		hasRoom = s.Peers.HasRoom(to, len(piece.Data))
 		return hasRoom || !s.Peers.Trusted(to)
 	})
-	if !hasRoom || !s.Peers.SendTo(to, gateway.ToGateway, piece) {
+	if !hasRoom || !s.Peers.SendTo(to, gateway.ToGateway, request.Answer(piece)) {
 		return gateway.ErrLaneBroken
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -53,7 +54,7 @@ func (s *Source) StreamTime(ctx context.Context, g entry.GroupID, q entry.QueueI
 	if from == "" {
 		return 0, false
 	}
-	run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: chunks.Query{Queue: q, Offset: offset, MaxBytes: 1}})
+	run, err := s.fetchRun(ctx, from, g, groupmsg.ChunkRequest{Query: chunks.Query{Queue: q, Offset: offset, MaxBytes: 1}})
 	if err != nil || len(run.Data) == 0 {
 		return 0, false
 	}
@@ -83,7 +84,7 @@ func (r *StreamReader) Await(ctx context.Context) error {
 				return err
 			}
 		}
-		poll := gateway.ChunkRequest{Query: chunks.Query{Queue: r.query.Queue, Offset: r.query.Offset}, Wait: true}
+		poll := groupmsg.ChunkRequest{Query: chunks.Query{Queue: r.query.Queue, Offset: r.query.Offset}, Wait: true}
 		run, _ := r.readRemote(ctx, poll)
 		r.end = run.End
 	}
@@ -139,7 +140,7 @@ func (r *StreamReader) read(ctx context.Context, buffer []byte) (chunks.Run, err
 			return run, nil
 		}
 	}
-	run, failure := r.readRemote(ctx, gateway.ChunkRequest{Query: r.query})
+	run, failure := r.readRemote(ctx, groupmsg.ChunkRequest{Query: r.query})
 	damage, damaged := errors.AsType[*streamfiles.Damage](err)
 	if !damaged {
 		return run, r.gapOfAll(failure)
@@ -169,7 +170,7 @@ func (r *StreamReader) gapOfAll(failure error) error {
 }
 
 // readRemote asks one other broker: the leader, or after failures the other replicas in turn. It pauses after a failure.
-func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequest) (run chunks.Run, err error) {
+func (r *StreamReader) readRemote(ctx context.Context, request groupmsg.ChunkRequest) (run chunks.Run, err error) {
 	s, err := r.source, gateway.ErrLaneBroken
 	if s.Peers != nil {
 		if from := s.chooseBroker(r.group, r.attempt); from != "" {
@@ -190,8 +191,8 @@ func (r *StreamReader) readRemote(ctx context.Context, request gateway.ChunkRequ
 	return run, nil
 }
 
-func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, request gateway.ChunkRequest) (chunks.Run, error) {
-	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: gateway.NewFetchChunks(g, s.Asker.NextCall(), request), Patience: runTimeout})
+func (s *Source) fetchRun(ctx context.Context, from string, g entry.GroupID, request groupmsg.ChunkRequest) (chunks.Run, error) {
+	a, err := s.Asker.Ask(ctx, gateway.Question{To: from, Request: s.Asker.NewRequest(g, request), Patience: runTimeout})
 	if err != nil {
 		return chunks.Run{}, fmt.Errorf("%s: %w", from, err)
 	}
@@ -216,7 +217,7 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 	}
 	for attempt := range len(s.Peers.ReachableReplicas(g)) {
 		from := s.chooseBroker(g, attempt)
-		switch run, err := s.fetchRun(ctx, from, g, gateway.ChunkRequest{Query: q, Index: index}); {
+		switch run, err := s.fetchRun(ctx, from, g, groupmsg.ChunkRequest{Query: q, Index: index}); {
 		case err != nil:
 			failure = err
 		case len(run.Data) > 0 && run.Place == q.Hint:
@@ -231,7 +232,7 @@ func (s *Source) FetchChunks(ctx context.Context, g entry.GroupID, q chunks.Quer
 }
 
 // sendRun answers another broker's request for chunks.
-func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkRequest) error {
+func (s *Source) sendRun(to string, m groupmsg.Message, request groupmsg.ChunkRequest) error {
 	group := s.Groups.Get(m.Group)
 	if group == nil || !s.has(m.Group) || group.Streams() == nil {
 		return errIncompleteReplica
@@ -261,7 +262,7 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 	if damage, damaged := errors.AsType[*streamfiles.Damage](err); damaged {
 		files.RepairSoon(damage)
 		if gap, known := files.GapOf(damage); known {
-			return s.sendPiece(to, gateway.NewGapPiece(m, gap))
+			return s.sendPiece(to, m, groupmsg.GapPiece(gap))
 		}
 	}
 	if err != nil {
@@ -274,10 +275,10 @@ func (s *Source) sendRun(to string, m *gateway.Message, request gateway.ChunkReq
 }
 
 // sendPieces sends a run, which may be empty.
-func (s *Source) sendPieces(to string, m *gateway.Message, run chunks.Run) error {
+func (s *Source) sendPieces(to string, m groupmsg.Message, run chunks.Run) error {
 	for from := 0; ; from += pieceBytes {
 		end := min(from+pieceBytes, len(run.Data))
-		if err := s.sendPiece(to, gateway.NewRunPiece(m, run, from, end)); err != nil || end == len(run.Data) {
+		if err := s.sendPiece(to, m, groupmsg.RunPiece(run, from, end)); err != nil || end == len(run.Data) {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -19,7 +20,7 @@ type refusingPeer struct {
 
 func (*refusingPeer) ReachableReplicas(entry.GroupID) []string { return []string{"b2"} }
 
-func (p *refusingPeer) SendTo(string, byte, *gateway.Message) bool {
+func (p *refusingPeer) SendTo(string, byte, groupmsg.Message) bool {
 	p.asked++
 	return false
 }

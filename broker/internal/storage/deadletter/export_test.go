@@ -2,6 +2,7 @@ package deadletter
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -26,13 +27,13 @@ func (w *Worker) AwaitInFlight(g entry.GroupID, n int) {
 
 // Link is a function that acts as a gateway.Remote. The link is never full, and the function is
 // called with each message that is sent.
-type Link func(*gateway.Message) bool
+type Link func(groupmsg.Message) bool
 
-func (l Link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
+func (l Link) SendTo(_ string, _ byte, m groupmsg.Message) bool { return l(m) }
 func (Link) HasRoom(string, int) bool                           { return true }
 
 // FromLeader passes a message to a gateway, as if the gateway's current leader had sent the message.
-func FromLeader(w *gateway.Client, m *gateway.Message) {
-	_, m.Term = w.Known()
-	w.Receive(w.Leader(), m)
+func FromLeader(w *gateway.Client, b groupmsg.Body) {
+	_, term := w.Known()
+	w.Receive(w.Leader(), groupmsg.Message{Term: term, Body: b})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -53,14 +54,14 @@ func TestATargetRecognizesADeadLetterThatIsSubmittedAgain(t *testing.T) {
 		submitted := make(chan []byte, 1)
 		slow := gateway.NewClient(gateway.Config{Group: slowGroup, Session: 7, Voters: 3})
 		defer slow.Stop(raftgroup.ErrStopping)
-		slow.Remote = deadletter.Link(func(m *gateway.Message) bool {
-			if m.Kind == gateway.MsgSubmit {
-				submitted <- bytes.Clone(m.SubmittedOps())
+		slow.Remote = deadletter.Link(func(m groupmsg.Message) bool {
+			if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit {
+				submitted <- bytes.Clone(submit.Ops)
 			}
 			return true
 		})
 		slow.SetLeader("b2", 3)
-		deadletter.FromLeader(slow, gateway.NewHelloReply(1))
+		deadletter.FromLeader(slow, groupmsg.Accepted{Greeting: 1})
 		u := newWorkerTest(t, 2, func(u *workerTest, c *deadletter.Config) {
 			c.Gateway = func(id entry.GroupID) *gateway.Client {
 				if id == slowGroup {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -38,7 +39,7 @@ func TestDeadLettersNeverTimeOut(t *testing.T) {
 	for id := entry.GroupID(1); id <= 2; id++ {
 		w := gateway.NewClient(gateway.Config{Group: id, Session: 7, Voters: 3})
 		w.Timeout, w.Now = time.Minute, func() time.Time { return now }
-		w.Remote = Link(func(*gateway.Message) bool { return true })
+		w.Remote = Link(func(groupmsg.Message) bool { return true })
 		gateways[id] = w
 	}
 	source, target := gateways[1], gateways[2]
@@ -57,8 +58,8 @@ func TestDeadLettersNeverTimeOut(t *testing.T) {
 			t.Fatalf("the gateway to group %d gave up: job finished = %v, and %d submissions are pending; want false and 1", w.Group, done, n)
 		}
 		w.SetLeader("b2", 3)
-		FromLeader(w, gateway.NewHelloReply(1))
-		FromLeader(w, gateway.NewResults(gateway.Result{Seq: 1, Index: 9}))
+		FromLeader(w, groupmsg.Accepted{Greeting: 1})
+		FromLeader(w, groupmsg.Results{{Seq: 1, Outcome: raftgroup.Outcome{Index: 9}}})
 	}
 	if !done {
 		t.Error("the job is not done after all submissions were committed")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/room"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -34,7 +34,7 @@ func TestAQueueOutlastsADeletionWhileItsDeadLettersWait(t *testing.T) {
 		<-u.reject(source) // The rejection is answered although its dead letter waits.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := u.gateways[1].Requests.Delete(ctx, source, false, false); !errors.Is(err, gateway.ErrDeadLettering) {
+		if _, err := u.gateways[1].Requests.Delete(ctx, source, false, false); !errors.Is(err, groupmsg.ErrDeadLettering) {
 			t.Errorf("the deletion returned %v, want ErrDeadLettering", err)
 		}
 		u.expect(1, source, 0, 1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -33,9 +34,9 @@ func TestAMessageStaysInItsQueueUntilAllTargetsHaveItsDeadLetter(t *testing.T) {
 // stores the dead letter, or its gateway stops.
 func deadLetterTo(t *testing.T, arguments amqp.Table, targets []entry.GroupID, stored bool) {
 	slow := gateway.NewClient(gateway.Config{Group: slowGroup, Session: 7, Voters: 3})
-	slow.Remote = deadletter.Link(func(*gateway.Message) bool { return true })
+	slow.Remote = deadletter.Link(func(groupmsg.Message) bool { return true })
 	slow.SetLeader("b2", 3)
-	deadletter.FromLeader(slow, gateway.NewHelloReply(1))
+	deadletter.FromLeader(slow, groupmsg.Accepted{Greeting: 1})
 	u := newWorkerTest(t, 3, func(u *workerTest, c *deadletter.Config) {
 		c.Gateway = func(id entry.GroupID) *gateway.Client {
 			if id == slowGroup {
@@ -66,7 +67,7 @@ func deadLetterTo(t *testing.T, arguments amqp.Table, targets []entry.GroupID, s
 		t.Fatal("BROKEN PROMISE: the source has forgotten a message before all targets have its dead letter")
 	}
 	if stored {
-		deadletter.FromLeader(slow, gateway.NewResults(gateway.Result{Seq: 1, Index: 9}))
+		deadletter.FromLeader(slow, groupmsg.Results{{Seq: 1, Outcome: raftgroup.Outcome{Index: 9}}})
 	} else {
 		slow.Stop(raftgroup.ErrStopping)
 	}

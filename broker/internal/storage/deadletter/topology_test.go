@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/deadletter"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -164,19 +165,19 @@ func TestLeaderlessGroupDoesNotBlockOtherTargets(t *testing.T) {
 
 	// Once there is a leader, the dead letters arrive in order, each once.
 	sent := make(chan byte, len(waiting))
-	leaderless.Remote = deadletter.Link(func(m *gateway.Message) bool {
-		if m.Kind == gateway.MsgSubmit {
-			sent <- m.SubmittedOps()[len(m.SubmittedOps())-1]
+	leaderless.Remote = deadletter.Link(func(m groupmsg.Message) bool {
+		if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit {
+			sent <- submit.Ops[len(submit.Ops)-1]
 		}
 		return true
 	})
 	leaderless.SetLeader("b2", 3)
-	deadletter.FromLeader(leaderless, gateway.NewHelloReply(1))
+	deadletter.FromLeader(leaderless, groupmsg.Accepted{Greeting: 1})
 	for i, done := range waiting {
 		if body := <-sent; body != byte(i) {
 			t.Fatalf("dead letter %d has the body %d, want the dead letters in order", i, body)
 		}
-		deadletter.FromLeader(leaderless, gateway.NewResults(gateway.Result{Seq: uint64(i + 1), Index: 9}))
+		deadletter.FromLeader(leaderless, groupmsg.Results{{Seq: uint64(i + 1), Outcome: raftgroup.Outcome{Index: 9}}})
 		<-done
 	}
 }

@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -36,9 +38,8 @@ type Asker struct {
 // Question is a request to one broker.
 type Question struct {
 	To string
-	// Request reads from that broker's replica: a MsgFetch for bodies or a stream's chunks, or a MsgCopy for a
-	// backup. Its number comes from Asker.NextCall.
-	Request *Message
+	// Request reads from that broker's replica. Its number comes from Asker.NewRequest or NextCall.
+	Request groupmsg.Message
 	// Size is the answer's size in bytes, or 0 if its pieces carry the size.
 	Size int
 	// Patience bounds the wait for each piece. With 0, only the context ends the wait.
@@ -48,7 +49,7 @@ type Question struct {
 // Answer is a complete answer. Bytes joins the data of all its pieces, and Last is the final piece.
 type Answer struct {
 	Bytes []byte
-	Last  *Message
+	Last  groupmsg.Piece
 }
 
 // pendingAnswer collects the pieces of an answer. Asker.mu guards it until it is done.
@@ -73,6 +74,11 @@ func NewAsker(remote Remote) *Asker {
 // NextCall returns the number for a request, or for a series of requests that follow one another.
 func (a *Asker) NextCall() uint64 { return a.lastCall.Add(1) }
 
+// NewRequest returns a request about a group, with the next number.
+func (a *Asker) NewRequest(g entry.GroupID, request groupmsg.Body) groupmsg.Message {
+	return groupmsg.Message{Group: g, Call: a.NextCall(), Body: request}
+}
+
 // Ask sends a request and waits for its whole answer.
 //
 // Errors: ErrLaneBroken; log.ErrNotFound if a message is gone; another broker's error; a timeout.
@@ -86,7 +92,7 @@ func (a *Asker) Ask(ctx context.Context, q Question) (Answer, error) {
 func (a *Asker) AskWith(ctx context.Context, to string, send func(call uint64) bool) ([]byte, error) {
 	call := a.NextCall()
 	// This Message is never sent. It only holds the number by which Receive finds the question.
-	answer, err := a.await(ctx, Question{To: to, Request: &Message{Call: call}}, func() bool { return send(call) })
+	answer, err := a.await(ctx, Question{To: to, Request: groupmsg.Message{Call: call}}, func() bool { return send(call) })
 	return answer.Bytes, err
 }
 
@@ -128,26 +134,25 @@ func (a *Asker) isDone(p *pendingAnswer) bool {
 	return p.isDone
 }
 
-// Receive handles a piece of another broker's answer: a MsgFetched or MsgCopied.
-func (a *Asker) Receive(from string, m *Message) {
+// Receive handles a piece of another broker's answer to the request with the given number.
+func (a *Asker) Receive(from string, call uint64, piece groupmsg.Piece) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	p := a.mu.pending[m.Call]
+	p := a.mu.pending[call]
 	// Ignore the piece unless a caller still waits for this broker's answer to this very request.
-	if p == nil || p.To != from || p.isDone || !m.Answers(p.Request) {
+	if p == nil || p.To != from || p.isDone || !piece.Answers(p.Request.Body) {
 		return
 	}
-	offset, total, data := m.Piece()
-	p.Size = cmp.Or(p.Size, total)
-	switch err := m.Err(); {
-	case errors.Is(err, ErrNoMessage):
+	p.Size = cmp.Or(p.Size, piece.Total)
+	switch err := piece.Err(); {
+	case errors.Is(err, groupmsg.ErrNoMessage):
 		p.fail(fmt.Errorf("%s: %w", from, log.ErrNotFound))
 	case err != nil:
 		p.fail(err)
-	case offset != len(p.Bytes) || len(data) > p.Size-offset:
+	case piece.Offset != len(p.Bytes) || len(piece.Data) > p.Size-piece.Offset:
 		p.fail(ErrLaneBroken) // A piece is missing.
 	default:
-		p.Bytes, p.Last = append(p.Bytes, data...), m
+		p.Bytes, p.Last = append(p.Bytes, piece.Data...), piece
 		p.isDone = len(p.Bytes) == p.Size
 		p.progress.Notify()
 	}
@@ -155,7 +160,7 @@ func (a *Asker) Receive(from string, m *Message) {
 
 // ReceiveWhole handles the answer to AskWith, which comes in one piece.
 func (a *Asker) ReceiveWhole(from string, call uint64, answer []byte) {
-	a.Receive(from, NewPiece(&Message{Call: call}, 0, len(answer), answer))
+	a.Receive(from, call, groupmsg.Piece{Total: len(answer), Data: answer})
 }
 
 // LaneBroken fails the pending requests to a broker, since their answers may be lost.

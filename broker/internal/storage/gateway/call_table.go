@@ -1,37 +1,54 @@
 package gateway
 
 import (
-	"cmp"
 	"slices"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // call is a pending request to the leader. It survives changes of leader, and moves of its queue.
 type call struct {
-	message Message
-	// answer gets the Client whose group has answered. The message is nil if the broker stops.
-	answer func(*Client, *Message)
+	request groupmsg.Body
+	subject groupmsg.Subject // of the request
+	// answer gets the Client whose group has answered. The reply is nil if the broker stops.
+	answer func(*Client, *groupmsg.Reply)
 	queue  entry.QueueID // the queue that the call follows to other groups, or 0
+
+	// Each Client that sends the call sets these two.
+	number  uint64
+	witness groupmsg.Witness
+
+	answeredIn uint32 // the epoch of Config.Pause in which the reply arrived
 
 	at        atomic.Pointer[Client] // the last Client that has sent the call
 	withdrawn atomic.Bool            // the caller has stopped waiting
 }
 
+func newCall(request groupmsg.Body, answer func(*Client, *groupmsg.Reply)) *call {
+	return &call{request: request, subject: groupmsg.SubjectOf(request), answer: answer}
+}
+
+func (w *call) message() groupmsg.Message {
+	return groupmsg.Message{Call: w.number, Witness: w.witness, Body: w.request}
+}
+
+// is reports whether a call's request has the type T.
+func is[T groupmsg.Body](w *call) bool {
+	_, yes := w.request.(T)
+	return yes
+}
+
 // mayLast reports whether the call waits for something else than the group, such as a consumer or another queue. A
 // move doesn't wait for such a call, but repeats it in the new group.
 func (w *call) mayLast() bool {
-	k := w.message.Kind
-	return k == MsgDeadLetter || k == MsgAwaitDeadLetters || k == MsgDemand
+	return is[groupmsg.DeadLetter](w) || is[groupmsg.AwaitDeadLetters](w) || is[groupmsg.AwaitDemand](w)
 }
 
 // channelID returns the channel that the call refers to, or 0 if there is none.
-func (w *call) channelID() queue.ChannelID {
-	// A MsgAttach names its channel in the field Consumer. Other calls use the field Channel.
-	return cmp.Or(w.message.Channel, w.message.Consumer.Channel)
-}
+func (w *call) channelID() queue.ChannelID { return w.subject.Channel }
 
 // callTable owns the calls that have no answer yet, by number. Client.mu guards it.
 type callTable struct {
@@ -41,10 +58,10 @@ type callTable struct {
 	last  uint64   // the number of the latest call
 }
 
-// add numbers a call in its message, and keeps it.
+// add numbers a call, and keeps it.
 func (t *callTable) add(w *call) {
 	t.last++
-	w.message.Call = t.last
+	w.number = t.last
 	t.put(t.last, w)
 	t.order = append(t.order, t.last)
 	// Compact only when most of the listed calls are answered, so that the average cost of a call stays constant.
@@ -58,27 +75,27 @@ func (t *callTable) compact() {
 	t.order = slices.DeleteFunc(t.order, func(n uint64) bool { return t.all[n] == nil })
 }
 
-// attachCalls returns the numbers of the MsgAttach calls, by their consumers.
+// attachCalls returns the numbers of the Attach calls, by their consumers.
 func (t *callTable) attachCalls() map[queue.ConsumerID]uint64 {
 	numbers := make(map[queue.ConsumerID]uint64)
 	for n, w := range t.all {
-		if w.message.Kind == MsgAttach {
-			numbers[w.message.Consumer.ID] = n
+		if is[groupmsg.Attach](w) {
+			numbers[w.subject.Consumer] = n
 		}
 	}
 	return numbers
 }
 
-// toRepeat returns copies of the calls that a resuming session sends again, oldest first.
-func (t *callTable) toRepeat() (rejections, others []*Message) {
+// toRepeat returns the calls that a resuming session sends again, oldest first.
+func (t *callTable) toRepeat() (rejections, others []*call) {
 	t.compact()
 	for _, n := range t.order {
-		switch m := t.all[n].message; m.Kind {
-		case MsgAttach: // channelReport.sendConsumers repeats it.
-		case MsgDeadLetter:
-			rejections = append(rejections, &m)
+		switch w := t.all[n]; w.request.(type) {
+		case groupmsg.Attach: // channelReport.sendConsumers repeats it.
+		case groupmsg.DeadLetter:
+			rejections = append(rejections, w)
 		default:
-			others = append(others, &m)
+			others = append(others, w)
 		}
 	}
 	return rejections, others
@@ -102,13 +119,13 @@ func (t *callTable) takeOf(q entry.QueueID) (calls []*call) {
 	return calls
 }
 
-// takeAttach removes and returns a consumer's pending MsgAttach call, if it has one. The consumer may be nil.
+// takeAttach removes and returns a consumer's pending Attach call, if it has one. The consumer may be nil.
 func (t *callTable) takeAttach(f *consumer) []*call {
 	if f == nil {
 		return nil
 	}
 	for _, n := range t.keysOf(f.Channel) {
-		if w := t.all[n]; w.message.Kind == MsgAttach && w.message.Consumer.ID == f.ID {
+		if w := t.all[n]; is[groupmsg.Attach](w) && w.subject.Consumer == f.ID {
 			t.remove(n)
 			return []*call{w}
 		}
@@ -121,7 +138,7 @@ func (t *callTable) takeAttach(f *consumer) []*call {
 func (t *callTable) withdraw(id queue.ChannelID) (calls []*call) {
 	for _, n := range t.keysOf(id) {
 		w := t.all[n]
-		if w.message.Kind == MsgGet || w.message.Kind == MsgAttach {
+		if is[groupmsg.Get](w) || is[groupmsg.Attach](w) {
 			t.remove(n)
 			calls = append(calls, w)
 		}
@@ -133,11 +150,11 @@ func (t *callTable) withdraw(id queue.ChannelID) (calls []*call) {
 func (t *callTable) rejected(id queue.ChannelID) map[entry.QueueID][]entry.Range {
 	var rejected map[entry.QueueID][]entry.Range
 	for _, n := range t.keysOf(id) {
-		if m := &t.all[n].message; m.Kind == MsgDeadLetter {
+		if m, isRejection := t.all[n].request.(groupmsg.DeadLetter); isRejection {
 			if rejected == nil {
 				rejected = make(map[entry.QueueID][]entry.Range)
 			}
-			rejected[m.Queue] = append(rejected[m.Queue], m.Ranges...)
+			rejected[m.Queue] = append(rejected[m.Queue], m.Messages...)
 		}
 	}
 	return rejected

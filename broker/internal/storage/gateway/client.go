@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
@@ -55,10 +55,16 @@ type Config struct {
 	OnOwnership func()
 }
 
+// An encoded message is preceded by one of these bytes, which selects the receiver.
+const (
+	ToLeader  = 'L' // the group's Server, or any broker with a replica for the requests of an Asker
+	ToGateway = 'G' // a Client, or the Asker; also the messages of package peermsg
+)
+
 // Remote carries messages to other brokers. Its methods must not block.
 type Remote interface {
 	// SendTo returns false if the message is lost. direction is ToLeader or ToGateway.
-	SendTo(broker string, direction byte, m *Message) bool
+	SendTo(broker string, direction byte, m groupmsg.Message) bool
 	// HasRoom reports whether the lane to a broker can take size bytes now. If not, Client.Writable is
 	// called when there may be room.
 	HasRoom(broker string, size int) bool
@@ -66,6 +72,9 @@ type Remote interface {
 
 // Client connects this broker's connections to one group, whichever broker leads it. All methods
 // may be called from any goroutine.
+//
+// The state that a leader must learn is in a clientSession. The Client holds the lock that orders the requests to it,
+// calls the callbacks outside that lock, and lets a request follow its queue to another Client.
 type Client struct {
 	Config
 	// Requests has the calls that change nothing in the Client, such as Count and Purge.
@@ -74,55 +83,15 @@ type Client struct {
 	Here Requests
 	// Witness lets a leader answer this broker's questions without asking its mirrors.
 	Witness Witness
-
-	// gone is set by MarkGone, when an in-memory group is lost with its only broker. It can be true only in the
-	// state "disconnected".
-	gone atomic.Bool
+	// Inline has the bodies that came with deliveries.
+	Inline InlineBodies
 
 	mu struct {
 		sync.Mutex
 		err error // set by Stop
-
-		leader     string
-		term       uint64
-		state      clientState
-		send       func(*Message) bool // sends to the leader; invalid while disconnected
-		waiting    []*Message          // messages that wait for room on the lane, and acks that are held back
-		held       heldAcks            // describes those acks, which wait so that they can be sent together
-		greetings  uint64              // sequence number of the last MsgHello
-		checkedAt  time.Time           // when the Client asked if its session survived a pause; zero if no check runs
-		greetedAt  time.Time           // when the Client last tried to send MsgHello
-		timeout    time.Duration       // how long to wait for the answer to MsgHello
-		epoch      uint32              // Pause.Epoch, which each pause raises, at the last MsgHello or successful check
-		ownerships ownerships          // tells which deliveries the channels still own after a pause
-
-		submissions  submissionList
-		calls        callTable
-		consumers    consumerTable
-		channels     channelTable
-		inlineBodies inlineBodies
-		// movedConsumers has the queues of the consumers that another Client has got from this one: see Moves.
-		movedConsumers map[queue.ConsumerID]entry.QueueID
+		clientSession
 	}
-	isLocal   atomic.Bool // set while mu.leader is this broker
-	hasBodies atomic.Bool // set while mu.inlineBodies may hold bodies
-	accepted  sync.Cond   // signalled when a leader answers MsgHello
-}
-
-// clientState is the state of a Client's session with the leader.
-type clientState uint8
-
-const (
-	// In the disconnected state, there is no leader, the leader is unreachable, or a message to it was lost.
-	disconnected clientState = iota
-	// In the greeting state, the Client has sent MsgHello and its own state, and awaits the answer.
-	greeting
-	// In the accepted state, the leader has answered MsgHello.
-	accepted
-)
-
-func (s clientState) String() string {
-	return [...]string{"disconnected", "greeting", "accepted"}[s]
+	accepted sync.Cond // signalled when a leader answers a greeting
 }
 
 // NewClient returns a Client that is disconnected until SetLeader names a leader.
@@ -147,8 +116,7 @@ func NewClient(config Config) *Client {
 	if c.RequestTick == nil {
 		c.RequestTick = func() {}
 	}
-	c.mu.submissions.firstSeq = 1
-	c.mu.channels = make(channelTable)
+	c.mu.init(&c.Config, c.connect, c.sendHeld)
 	c.accepted.L = &c.mu
 	return c
 }
@@ -169,8 +137,7 @@ func (c *Client) Stop(err error) {
 	}
 	c.mu.err = err
 	unconfirmed, calls := c.mu.submissions.takeAll(), c.mu.calls.takeAll()
-	c.mu.waiting = nil
-	c.mu.state = disconnected
+	c.mu.link.stop()
 	c.accepted.Broadcast()
 	c.mu.Unlock()
 	for _, s := range unconfirmed {
@@ -187,28 +154,28 @@ func (c *Client) Stop(err error) {
 func (c *Client) Leader() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.leader
+	return c.mu.link.leader
 }
 
 // IsLocal reports whether the last known leader is this broker. It takes no lock, so the caller may hold any.
-func (c *Client) IsLocal() bool { return c.isLocal.Load() }
+func (c *Client) IsLocal() bool { return c.mu.link.isLocal.Load() }
 
 // Known returns the leader that has accepted the Client's session, or "" if no leader has. It also
 // returns the last term that had a leader.
 func (c *Client) Known() (leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.state == accepted {
-		leader = c.mu.leader
+	if c.mu.link.state == accepted {
+		leader = c.mu.link.leader
 	}
-	return leader, c.mu.term
+	return leader, c.mu.link.term
 }
 
 // IsNewTerm reports whether term is later than the last known leader's term.
 func (c *Client) IsNewTerm(term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return term > c.mu.term
+	return term > c.mu.link.term
 }
 
 // AwaitLeader waits until a leader has accepted the Client.
@@ -224,7 +191,7 @@ func (c *Client) awaitLeader(ctx context.Context, broker string) error {
 	})()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.mu.state != accepted || (broker != "" && c.mu.leader != broker) {
+	for c.mu.link.state != accepted || (broker != "" && c.mu.link.leader != broker) {
 		if err := cmp.Or(c.mu.err, ctx.Err()); err != nil {
 			return err
 		}
@@ -262,9 +229,9 @@ func (c *Client) String() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	text := fmt.Sprintf("leader %q, term %d, state %v, %d unconfirmed submissions from sequence %d to %d, %d calls",
-		c.mu.leader, c.mu.term, c.mu.state, submissions, c.mu.submissions.firstSeq, c.mu.submissions.lastSeq, len(c.mu.calls.all))
+		c.mu.link.leader, c.mu.link.term, c.mu.link.state, submissions, c.mu.submissions.firstSeq, c.mu.submissions.lastSeq, len(c.mu.calls.all))
 	for _, n := range slices.Sorted(maps.Keys(c.mu.calls.all)) {
-		text += fmt.Sprintf(" %+v", c.mu.calls.all[n].message)
+		text += fmt.Sprintf(" %d:%T%+[2]v", n, c.mu.calls.all[n].request)
 	}
 	return text
 }

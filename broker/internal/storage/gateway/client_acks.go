@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -23,20 +24,21 @@ const (
 	maxHeld = 64
 )
 
-// heldAcks describes the acks that a Client holds in mu.waiting.
+// heldAcks describes the acks that a Client holds among its waiting messages.
 type heldAcks struct {
 	messages uint64 // the number of acked messages
 	timerSet bool
+	onTimer  func() // Client.sendHeld
 }
 
 // hold reports whether a new submission is held back. If so, a timer will send it. Only a submission that consists
-// of acks (MayLinger) is held, and only if the leader is another broker. REQUIRES: mu held.
-func (c *Client) hold(s *Submission) bool {
-	if !s.MayLinger || c.mu.leader == c.Self {
+// of acks (MayLinger) is held, and only if the leader is another broker.
+func (cs *clientSession) hold(s *Submission) bool {
+	if !s.MayLinger || cs.link.leader == cs.config.Self {
 		return false
 	}
-	h := &c.mu.held
-	isUrgent := func(n Settlement) bool { return h.isUrgent(n.Channel, n.Queue, c.mu.channels, &c.mu.consumers) }
+	h := &cs.link.held
+	isUrgent := func(n groupmsg.Settlement) bool { return h.isUrgent(n.Channel, n.Queue, cs.channels, &cs.consumers) }
 	if slices.ContainsFunc(s.Settlements, isUrgent) {
 		return false
 	}
@@ -45,7 +47,7 @@ func (c *Client) hold(s *Submission) bool {
 	}
 	if !h.timerSet {
 		h.timerSet = true
-		c.AfterFunc(ackHold, c.sendHeld)
+		cs.config.AfterFunc(ackHold, h.onTimer)
 	}
 	return true
 }
@@ -54,8 +56,8 @@ func (c *Client) hold(s *Submission) bool {
 func (c *Client) sendHeld() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.held.timerSet = false
-	c.sendWaiting()
+	c.mu.link.held.timerSet = false
+	c.mu.link.flush()
 }
 
 // needsRoomAfter reports whether new deliveries have made the held acks urgent. REQUIRES: the deliveries are recorded.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -34,7 +35,7 @@ func newAckingClient(t *testing.T, prefetch uint32) *ackingClient {
 func (u *ackingClient) deliver(n int) {
 	for range n {
 		u.delivered++
-		u.Receive(u.Leader(), &Message{Kind: MsgDeliver, Term: 1, Deliveries: []queue.Delivery{{Consumer: 1, Channel: 1, Queue: 1, Message: u.delivered}}})
+		u.hear(u.Leader(), 1, groupmsg.Deliver{Deliveries: []queue.Delivery{{Consumer: 1, Channel: 1, Queue: 1, Message: u.delivered}}})
 	}
 }
 
@@ -44,7 +45,7 @@ func (u *ackingClient) ack(n int) {
 		u.deliver(1)
 		u.Submit(&Submission{
 			Ops: raftgroup.TakeOps(), MayLinger: true, NoTimeout: true,
-			Settlements: []Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: u.delivered, Last: u.delivered}}}},
+			Settlements: []groupmsg.Settlement{{Channel: 1, Queue: 1, Ranges: []entry.Range{{First: u.delivered, Last: u.delivered}}}},
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -16,15 +17,15 @@ const CallTimeout = 30 * time.Second
 
 // Call sends a call to the leader, and resends it to the next leader if there is no answer. The
 // callback is called once, with the answer, or with nil if the broker stops.
-func (c *Client) Call(m *Message, answer func(*Message)) {
-	c.call(&call{message: *m, answer: func(_ *Client, reply *Message) { answer(reply) }}, nil)
+func (c *Client) Call(request groupmsg.Body, answer func(*groupmsg.Reply)) {
+	c.call(newCall(request, func(_ *Client, reply *groupmsg.Reply) { answer(reply) }), nil)
 }
 
 // call sends a call to the group that has the call's queue, or to the Client's own group if it names none.
 func (c *Client) call(w *call, released *move) {
 	c.mu.Lock()
-	w.queue = cmp.Or(w.queue, w.message.Queue, w.message.Consumer.Queue, c.queueOf(w.message.Consumer.ID))
-	if mv := c.detour(w.queue, released); mv != nil && c.mu.err == nil {
+	w.queue = cmp.Or(w.queue, w.subject.Queue, c.mu.consumers.queueOf(w.subject.Consumer))
+	if mv := c.Moves.detour(c, w.queue, released); mv != nil && c.mu.err == nil {
 		c.mu.Unlock()
 		mv.follow(func(to *Client, released *move) { to.call(w, released) })
 		return
@@ -51,38 +52,9 @@ func (c *Client) callLocked(w *call) {
 	if w.withdrawn.Load() {
 		return
 	}
-	c.Witness.sign(&w.message, c.Group, c.IsLocal())
+	w.witness = c.Witness.report(w.request, c.Group, c.IsLocal())
 	c.mu.calls.add(w)
-	sent := w.message // A leader on this broker may keep the message, and a move renumbers the call.
-	c.toLeader(&sent)
-}
-
-// takeDetachAndCloseCalls removes and returns the pending MsgDetach and MsgClose calls if the leader is unreachable.
-// It also takes the pending MsgAttach calls of the detached consumers. No leader needs these calls, because the Client
-// resumes its session without those consumers and channels.
-//
-// The caller must unlock mu, and then answer each call with success. REQUIRES: mu held.
-func (c *Client) takeDetachAndCloseCalls() (taken []*call) {
-	if c.mu.state != disconnected {
-		return nil
-	}
-	for _, n := range c.mu.calls.order {
-		pending := c.mu.calls.all[n]
-		if pending == nil {
-			continue
-		}
-		m := &pending.message
-		if m.Kind != MsgDetach && m.Kind != MsgClose {
-			continue
-		}
-		c.mu.calls.remove(n)
-		if m.Kind == MsgDetach {
-			taken = append(taken, c.mu.calls.takeAttach(c.mu.consumers.all[m.Consumer.ID])...)
-			c.mu.consumers.forget(m.Consumer.ID) // Otherwise resuming the session would attach the consumer again.
-		}
-		taken = append(taken, pending)
-	}
-	return taken
+	c.mu.link.sendMessage(w.message())
 }
 
 // follower and ownGroup are the two kinds of caller. The first lets a call follow its queue, and the second doesn't.
@@ -91,12 +63,12 @@ type (
 	ownGroup struct{ *Client }
 )
 
-func (f follower) callAndWait(ctx context.Context, m *Message) (*Message, error) {
-	return awaitAnswer(ctx, m, func(w *call) { f.call(w, nil) })
+func (f follower) callAndWait(ctx context.Context, request groupmsg.Body) (*groupmsg.Reply, error) {
+	return awaitAnswer(ctx, request, func(w *call) { f.call(w, nil) })
 }
 
-func (g ownGroup) callAndWait(ctx context.Context, m *Message) (*Message, error) {
-	return awaitAnswer(ctx, m, func(w *call) {
+func (g ownGroup) callAndWait(ctx context.Context, request groupmsg.Body) (*groupmsg.Reply, error) {
+	return awaitAnswer(ctx, request, func(w *call) {
 		g.mu.Lock()
 		g.callAndUnlock(w)
 	})
@@ -104,19 +76,19 @@ func (g ownGroup) callAndWait(ctx context.Context, m *Message) (*Message, error)
 
 // awaitAnswer sends a call and waits for its answer. The answer is empty if there is an error. If ctx
 // ends first, the call is withdrawn and not sent to any later leader.
-func awaitAnswer(ctx context.Context, m *Message, send func(*call)) (*Message, error) {
-	answered := make(chan *Message, 1)
-	w := &call{message: *m, answer: func(_ *Client, reply *Message) { answered <- reply }}
+func awaitAnswer(ctx context.Context, request groupmsg.Body, send func(*call)) (*groupmsg.Reply, error) {
+	answered := make(chan *groupmsg.Reply, 1)
+	w := newCall(request, func(_ *Client, reply *groupmsg.Reply) { answered <- reply })
 	send(w)
 	select {
 	case answer := <-answered:
 		if err := answer.Err(); err != nil {
-			return &Message{}, err
+			return &groupmsg.Reply{}, err
 		}
 		return answer, nil
 	case <-ctx.Done():
 		w.withdraw()
-		return &Message{}, ctx.Err()
+		return &groupmsg.Reply{}, ctx.Err()
 	}
 }
 
@@ -132,9 +104,9 @@ func (w *call) withdraw() {
 	if w.at.Load() != c { // A move has just taken it to another Client, which has seen the flag.
 		return
 	}
-	if number := w.message.Call; c.mu.calls.all[number] == w {
-		c.mu.calls.remove(number)
-		c.unsend(func(m *Message) bool { return m.Call == number })
+	if c.mu.calls.all[w.number] == w {
+		c.mu.calls.remove(w.number)
+		c.mu.link.unsendCall(w.number)
 	}
 }
 
@@ -175,7 +147,7 @@ const transferAttempt = 1500 * time.Millisecond
 // Errors: RemoteError if the leader refuses; ctx.Err().
 func (c *Client) Transfer(ctx context.Context, to string) error {
 	for {
-		if _, err := c.Here.leader.callAndWait(ctx, NewTransfer(to)); err != nil {
+		if _, err := c.Here.leader.callAndWait(ctx, groupmsg.Transfer{To: to}); err != nil {
 			return err
 		}
 		attempt, cancel := context.WithTimeout(ctx, transferAttempt)

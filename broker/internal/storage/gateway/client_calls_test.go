@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
 
 // Regression: the target of a transfer was slow, a third broker was elected, and nobody asked that broker.
@@ -17,14 +19,14 @@ func TestAnOvertakenTransferIsRepeated(t *testing.T) {
 		ended := make(chan error)
 		go func() { ended <- u.Transfer(ctx, "b1") }()
 		synctest.Wait()
-		u.Receive("b3", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: 1})
+		u.hearReply("b3", 1, 1, groupmsg.NewReply(nil))
 		u.ledBy("b2", 3)
 		<-time.After(transferAttempt)
 		synctest.Wait()
 		if _, calls := u.Pending(); calls != 1 {
 			t.Errorf("%d calls wait for the new leader, want 1", calls)
 		}
-		u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 3, Call: 2})
+		u.hearReply("b2", 3, 2, groupmsg.NewReply(nil))
 		u.ledBy("b1", 4)
 		if err := <-ended; err != nil {
 			t.Errorf("the transfer ended with %v, want success", err)

@@ -3,6 +3,7 @@ package gateway
 import (
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -29,7 +30,7 @@ type channel struct {
 	// These fields are set once a queue of the channel has moved: see Moves.
 	otherClients   []*Client          // they have state of the channel, so they must learn of its limit and its end
 	followed       []entry.QueueID    // a Get or an Attach of the channel has followed these queues
-	movedConsumers []queue.ConsumerID // the channel's keys in Client.mu.movedConsumers
+	movedConsumers []queue.ConsumerID // the channel's keys in consumerTable.moved
 }
 
 func (ch *channel) noteOther(c *Client) {
@@ -98,7 +99,7 @@ func (t channelTable) delivered(d *queue.Delivery, receiver queue.ConsumerID) {
 // settled removes settled messages from their channel's unacked set. For an ordinary settlement, it runs before the
 // Client sends the submission. A settlement with the flag Dependent takes effect only if the earlier ops of its
 // submission succeed. For such a settlement, this method runs only after the group has removed the messages.
-func (t channelTable) settled(n Settlement) { t.remove(n.Channel, n.Queue, n.Ranges) }
+func (t channelTable) settled(n groupmsg.Settlement) { t.remove(n.Channel, n.Queue, n.Ranges) }
 
 // settleDependent takes the messages of dependent acks from their channel, if the group has removed them.
 func (t channelTable) settleDependent(s *Submission, o raftgroup.Outcome) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -25,7 +26,7 @@ type holdingClient struct {
 
 // answer answers the Client's last call.
 func (u *holdingClient) answer(deliveries ...queue.Delivery) {
-	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.calls.last, Deliveries: deliveries})
+	u.hearReply("b2", 1, u.mu.calls.last, groupmsg.Got{Deliveries: deliveries}.Reply())
 }
 
 func (u *holdingClient) nextDelivery(to queue.Consumer) queue.Delivery {
@@ -38,7 +39,7 @@ func (u *holdingClient) nextDelivery(to queue.Consumer) queue.Delivery {
 func (u *holdingClient) consume(c queue.Consumer) {
 	u.Attach(c, &Receiver{Deliver: func([]queue.Delivery, entry.GroupID, uint32) {}}, func(error) {})
 	u.answer()
-	u.Receive("b2", &Message{Kind: MsgDeliver, Term: 1, Deliveries: []queue.Delivery{u.nextDelivery(c), u.nextDelivery(c)}})
+	u.hear("b2", 1, groupmsg.Deliver{Deliveries: []queue.Delivery{u.nextDelivery(c), u.nextDelivery(c)}})
 }
 
 func (u *holdingClient) cancel(id queue.ConsumerID) {
@@ -55,30 +56,31 @@ func (u *holdingClient) get(channel queue.ChannelID, q entry.QueueID) {
 func (u *holdingClient) ackLast(channel queue.ChannelID, q entry.QueueID) {
 	delete(u.held, claim{channel, q, u.last})
 	ranges := []entry.Range{{First: u.last, Last: u.last}}
-	u.Submit(&Submission{Ops: raftgroup.TakeOps(), Settlements: []Settlement{{Channel: channel, Queue: q, Ranges: ranges}}})
+	u.Submit(&Submission{Ops: raftgroup.TakeOps(), Settlements: []groupmsg.Settlement{{Channel: channel, Queue: q, Ranges: ranges}}})
 }
 
-// claimsAtNextLeader returns the messages that the Client reports to a new leader before MsgResumed.
+// claimsAtNextLeader returns the messages that the Client reports to a new leader before the end of its report.
 func (u *holdingClient) claimsAtNextLeader() map[claim]bool {
-	var sent []Message
-	u.Remote = link(func(m *Message) bool {
-		sent = append(sent, *m)
+	var sent []groupmsg.Body
+	u.Remote = link(func(m groupmsg.Message) bool {
+		sent = append(sent, m.Body)
 		return true
 	})
 	u.ledBy("b3", 2)
 	claims := map[claim]bool{}
-	for _, m := range sent[:slices.IndexFunc(sent, func(m Message) bool { return m.Kind == MsgResumed })] {
-		c := claim{channel: m.Channel, queue: m.Queue}
-		if m.Kind == MsgAttach {
-			c = claim{channel: m.Consumer.Channel, queue: m.Consumer.Queue}
-		} else if m.Kind != MsgUnacked {
+	isEnd := func(b groupmsg.Body) bool { _, yes := b.(groupmsg.Resumed); return yes }
+	for _, b := range sent[:slices.IndexFunc(sent, isEnd)] {
+		_, isAttach := b.(groupmsg.Attach)
+		if _, isUnacked := b.(groupmsg.Unacked); !isAttach && !isUnacked {
 			continue
 		}
-		for _, r := range m.Ranges {
+		named := groupmsg.SubjectOf(b)
+		c := claim{channel: named.Channel, queue: named.Queue}
+		for _, r := range named.Messages {
 			for c.message = r.First; c.message <= r.Last; c.message++ {
 				claims[c] = true
-				if m.Kind == MsgAttach && u.held[c] != m.Consumer.ID {
-					u.t.Errorf("consumer %d claims %+v, want only its own messages to count against its prefetch", m.Consumer.ID, c)
+				if isAttach && u.held[c] != named.Consumer {
+					u.t.Errorf("consumer %d claims %+v, want only its own messages to count against its prefetch", named.Consumer, c)
 				}
 			}
 		}

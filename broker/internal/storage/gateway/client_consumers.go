@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -46,7 +47,7 @@ func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), rel
 		done(err)
 		return
 	}
-	if mv := c.detour(spec.Queue, released); mv != nil {
+	if mv := c.Moves.detour(c, spec.Queue, released); mv != nil {
 		repeat := func(at *Client, released *move) { at.attach(spec, to, done, released) }
 		c.followForChannel(mv, spec.Channel, spec.ID, repeat, func() { done(queue.ErrConsumer) })
 		return
@@ -58,7 +59,7 @@ func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), rel
 	if spec.Pulls {
 		uncredited = int(spec.MaxUnwritten)
 	}
-	answered := func(at *Client, m *Message) {
+	answered := func(at *Client, m *groupmsg.Reply) {
 		err := m.Err()
 		if err != nil {
 			at.mu.Lock()
@@ -67,7 +68,9 @@ func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), rel
 		}
 		done(err)
 	}
-	c.callLocked(&call{message: *NewAttach(spec, uncredited, nil), answer: answered, queue: spec.Queue})
+	w := newCall(groupmsg.Attach{Consumer: spec, Uncredited: uncredited}, answered)
+	w.queue = spec.Queue
+	c.callLocked(w)
 	c.mu.consumers.put(spec.ID, &consumer{Consumer: spec, to: to, uncredited: uncredited})
 	if spec.OfLink {
 		c.mu.channels.open(spec.Channel).ofLink = true
@@ -78,13 +81,13 @@ func (c *Client) attach(spec queue.Consumer, to *Receiver, done func(error), rel
 // Detach removes a consumer. The consumer gets no delivery after the callback is called. The channel
 // keeps the consumer's unacked messages.
 func (c *Client) Detach(id queue.ConsumerID, done func()) {
-	answered := func(at *Client, _ *Message) {
+	answered := func(at *Client, _ *groupmsg.Reply) {
 		at.mu.Lock()
 		at.mu.consumers.forget(id)
 		at.mu.Unlock()
 		done()
 	}
-	c.call(&call{message: *NewDetach(id), answer: answered}, nil)
+	c.call(newCall(groupmsg.Detach{Consumer: id}, answered), nil)
 }
 
 // Precedence returns a consumer's rank in the choice of a single active consumer, or 0 for an unknown consumer.
@@ -94,7 +97,7 @@ func (c *Client) Precedence(id queue.ConsumerID) uint64 {
 		defer c.mu.Unlock()
 		return f.Precedence
 	}
-	mv := c.Moves.find(c.queueOf(id))
+	mv := c.Moves.find(c.mu.consumers.queueOf(id))
 	c.mu.Unlock()
 	if holder := mv.holder(); holder != nil && holder != c {
 		return holder.Precedence(id)
@@ -106,7 +109,7 @@ func (c *Client) Precedence(id queue.ConsumerID) uint64 {
 // lists the delivered messages, and Credit settles them.
 //
 // The leader must never mistake a written no-ack message for one that was lost in transit. After a broken lane, it
-// repeats each delivery that the Client has neither reported as unacked nor settled. MsgCredit alone can't prevent
+// repeats each delivery that the Client has neither reported as unacked nor settled. The credit alone can't prevent
 // that, because it may be lost with the lane. The settlement can: it is a submission, which the Client sends again.
 func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 	c.credit(id, n, written, nil)
@@ -114,7 +117,7 @@ func (c *Client) Credit(id queue.ConsumerID, n int, written []entry.Range) {
 
 func (c *Client) credit(id queue.ConsumerID, n int, written []entry.Range, released *move) {
 	c.mu.Lock()
-	if mv := c.detour(c.queueOf(id), released); mv != nil {
+	if mv := c.Moves.detour(c, c.mu.consumers.queueOf(id), released); mv != nil {
 		c.mu.Unlock()
 		mv.follow(func(to *Client, released *move) { to.credit(id, n, written, released) })
 		return
@@ -126,19 +129,19 @@ func (c *Client) credit(id queue.ConsumerID, n int, written []entry.Range, relea
 	}
 	f.uncredited -= min(n, f.uncredited)
 	if f.NoAck && len(written) > 0 {
-		c.settleWritten(f, written)
+		c.mu.settleWritten(f, written)
 	}
-	c.toLeader(NewCredit(id, n, written))
+	c.mu.link.send(groupmsg.Credit{Consumer: id, Deliveries: n, Written: written})
 }
 
-// settleWritten settles a no-ack consumer's written messages. REQUIRES: mu held.
-func (c *Client) settleWritten(f *consumer, written []entry.Range) {
+// settleWritten settles a no-ack consumer's written messages.
+func (cs *clientSession) settleWritten(f *consumer, written []entry.Range) {
 	f.unwritten.RemoveAll(written)
 	// A detached consumer was kept only until its last delivery is written.
 	if f.detached && f.unwritten.Empty() {
-		c.mu.consumers.remove(f.ID)
+		cs.consumers.remove(f.ID)
 	}
-	c.submitLocked(settlement(f.Channel, f.Queue, written))
+	cs.submit(settlement(f.Channel, f.Queue, written))
 }
 
 // settlement returns a submission that settles messages delivered with no-ack. No client waits for its result. So it
@@ -146,8 +149,24 @@ func (c *Client) settleWritten(f *consumer, written []entry.Range) {
 func settlement(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) *Submission {
 	return &Submission{
 		Ops: queue.AppendSettle(raftgroup.TakeOps(), q, ranges), NoTimeout: true, MayLinger: true, Early: true,
-		Settlements: []Settlement{{Channel: id, Queue: q, Ranges: ranges, NotByAck: true}},
+		Settlements: []groupmsg.Settlement{{Channel: id, Queue: q, Ranges: ranges, NotByAck: true}},
 	}
+}
+
+// Reclaim takes back the credit of a consumer that pulls, and calls the callback when the leader has answered. With
+// drain, the leader first delivers as many ready messages as the credit allows. The caller must give the consumer no
+// credit until the callback has run.
+func (c *Client) Reclaim(id queue.ConsumerID, drain bool, done func()) {
+	answered := func(at *Client, _ *groupmsg.Reply) {
+		at.mu.Lock()
+		if f := at.mu.consumers.all[id]; f != nil {
+			// The remaining credit is MaxUnwritten minus uncredited, so this leaves none.
+			f.uncredited = int(f.MaxUnwritten)
+		}
+		at.mu.Unlock()
+		done()
+	}
+	c.call(newCall(groupmsg.Reclaim{Consumer: id, Drains: drain}, answered), nil)
 }
 
 // Limit sets the prefetch that all consumers of a channel share (basic.qos with the flag "global").
@@ -160,7 +179,7 @@ func (c *Client) Limit(id queue.ChannelID, prefetch uint32) {
 		others = ch.otherClients
 	}
 	ch.prefetch = prefetch
-	c.toLeader(NewLimit(id, prefetch))
+	c.mu.link.send(groupmsg.Limit{Channel: id, Prefetch: prefetch})
 	c.mu.Unlock()
 	for _, other := range others {
 		other.Limit(id, prefetch)
@@ -179,32 +198,32 @@ func (c *Client) get(q entry.QueueID, id queue.ChannelID, noAck bool, done func(
 		done(GetReply{Err: raftgroup.ErrStopping})
 		return
 	}
-	if mv := c.detour(q, released); mv != nil {
+	if mv := c.Moves.detour(c, q, released); mv != nil {
 		repeat := func(to *Client, released *move) { to.get(q, id, noAck, done, released) }
 		c.followForChannel(mv, id, 0, repeat, func() { done(GetReply{}) })
 		return
 	}
 	defer c.mu.Unlock()
 	c.mu.channels.open(id) // Record the channel, so that the next leader learns that it is open.
-	answered := func(at *Client, m *Message) { done(at.getReply(m, noAck)) }
-	c.callLocked(&call{message: *NewGet(id, q, noAck), answer: answered, queue: q})
+	w := newCall(groupmsg.Get{Channel: id, Queue: q, NoAck: noAck}, nil)
+	w.queue = q
+	w.answer = func(at *Client, m *groupmsg.Reply) { done(at.getReply(m, w.answeredIn, noAck)) }
+	c.callLocked(w)
 }
 
-// getReply decodes the answer to a MsgGet.
-func (c *Client) getReply(m *Message, noAck bool) GetReply {
-	switch err := m.Err(); {
-	case errors.Is(err, raftgroup.ErrStopping), errors.Is(err, queue.ErrNoQueue):
+// getReply decodes the answer to a Get.
+func (c *Client) getReply(m *groupmsg.Reply, epoch uint32, noAck bool) GetReply {
+	err := m.Err()
+	if errors.Is(err, raftgroup.ErrStopping) || errors.Is(err, queue.ErrNoQueue) {
 		return GetReply{Err: err}
+	}
 	// The leader reports an empty queue as ErrNoMessage. Any other reply without a delivery counts as empty too.
-	case err != nil || len(m.Deliveries) != 1:
+	got := m.Got()
+	if err != nil || len(got.Deliveries) != 1 {
 		return GetReply{}
 	}
-	d := m.Deliveries[0]
-	reply := GetReply{Found: true, Delivery: d, Group: c.Group, Epoch: m.epoch, Remaining: m.remaining()}
-	c.mu.Lock()
-	// Keep the reply's inline body, if it has one, until the connection calls TakeBody.
-	c.keepBodies(m)
-	c.mu.Unlock()
+	d := got.Deliveries[0]
+	reply := GetReply{Found: true, Delivery: d, Group: c.Group, Epoch: epoch, Remaining: got.Remaining}
 	if noAck {
 		reply.Written = func() { c.Submit(settlement(d.Channel, d.Queue, []entry.Range{{First: d.Message, Last: d.Message}})) }
 	}
@@ -214,7 +233,7 @@ func (c *Client) getReply(m *Message, noAck bool) GetReply {
 // DeadLetter dead-letters messages that a channel has rejected. Their queue must have a dead-letter
 // exchange. The callback is called when the dead letters are enqueued, or when the broker stops.
 func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entry.Range, done func()) {
-	answered := func(at *Client, _ *Message) {
+	answered := func(at *Client, _ *groupmsg.Reply) {
 		at.mu.Lock()
 		if ch := at.mu.channels[id]; ch != nil {
 			for _, r := range ranges {
@@ -223,11 +242,11 @@ func (c *Client) DeadLetter(id queue.ChannelID, q *topology.Queue, ranges []entr
 			// A closed channel is kept until its last rejected message is dead-lettered. If the session has resumed
 			// meanwhile, the Client has reported that channel as open. So close it at the leader again.
 			if at.mu.channels.forgetClosed(id) {
-				at.toLeader(NewClose(id))
+				at.mu.link.send(groupmsg.Close{Channel: id})
 			}
 		}
 		at.mu.Unlock()
 		done()
 	}
-	c.call(&call{message: *NewDeadLetter(id, q.ID, ranges), answer: answered}, nil)
+	c.call(newCall(groupmsg.DeadLetter{Channel: id, Queue: q.ID, Messages: ranges}, answered), nil)
 }

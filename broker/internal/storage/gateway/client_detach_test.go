@@ -3,6 +3,7 @@ package gateway
 import (
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -10,7 +11,7 @@ import (
 func TestADetachWithoutALeaderEndsThePendingAttach(t *testing.T) {
 	u := newClientUnderTest(t, 3)
 	u.ledBy("b2", 1)
-	u.Remote = link(func(*Message) bool { return false })
+	u.Remote = link(func(groupmsg.Message) bool { return false })
 	u.LaneBroken("b2")
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, &Receiver{}, func(error) { u.told = append(u.told, "attach") })
 	u.Attach(queue.Consumer{ID: 2, Channel: 1, Queue: 5}, &Receiver{}, func(error) { u.told = append(u.told, "other attach") })

@@ -4,7 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -42,12 +44,12 @@ func (c *Client) endChannel(end channelEnd, done func(), released *move) {
 		return
 	}
 	// The channel's last acks may wait for a hold. The end must follow them, or it would requeue their messages.
-	if mv := c.heldMoveOf(end.id, released); mv != nil && !end.isUrgent {
+	if mv := c.Moves.firstHeld(c, c.mu.queuesOf(end.id), released); mv != nil && !end.isUrgent {
 		c.mu.Unlock()
 		c.endAfterHold(mv, end, done)
 		return
 	}
-	others := c.takeOtherClients(end.id)
+	others := c.mu.takeOtherClients(end.id)
 	if len(others) > 0 {
 		done = base.NewCountdown(len(others)+1, done).Done
 	}
@@ -66,14 +68,13 @@ func (c *Client) endAfterHold(mv *move, end channelEnd, done func()) {
 }
 
 // takeOtherClients returns the Clients to which the queues of an ending channel have moved, and forgets those moves.
-// REQUIRES: mu held.
-func (c *Client) takeOtherClients(id queue.ChannelID) (others []*Client) {
-	ch := c.mu.channels[id]
+func (cs *clientSession) takeOtherClients(id queue.ChannelID) (others []*Client) {
+	ch := cs.channels[id]
 	if ch == nil {
 		return nil
 	}
 	for _, consumer := range ch.movedConsumers {
-		delete(c.mu.movedConsumers, consumer)
+		delete(cs.consumers.moved, consumer)
 	}
 	others, ch.otherClients, ch.movedConsumers = ch.otherClients, nil, nil
 	return others
@@ -81,28 +82,49 @@ func (c *Client) takeOtherClients(id queue.ChannelID) (others []*Client) {
 
 // endHereAndUnlock ends a channel in the Client's own group. REQUIRES: mu held.
 func (c *Client) endHereAndUnlock(end channelEnd, done func()) {
-	c.requeueUnacked(end.id, end.failed)
+	withdrawn := c.mu.endChannel(end.id, end.failed) // They fail below, outside the lock.
 	if len(c.mu.channels) == 0 {
-		c.mu.inlineBodies.clear() // No channel is left to write these bodies.
+		c.Inline.clear() // No channel is left to write these bodies.
 	}
-	for _, n := range c.mu.consumers.keysOf(end.id) {
-		c.mu.consumers.remove(n)
-	}
-	// These are the channel's pending gets and attaches. They fail below, outside the lock.
-	withdrawn := c.mu.calls.withdraw(end.id)
-	connected := c.mu.state != disconnected
+	connected := c.mu.link.state != disconnected
 	if connected {
-		request := NewClose(end.id)
-		if end.sentAway {
-			request = NewSentAway(end.id)
-		}
-		c.callLocked(&call{message: *request, answer: func(*Client, *Message) { done() }})
+		c.callLocked(newCall(groupmsg.Close{Channel: end.id, IsSentAway: end.sentAway}, func(*Client, *groupmsg.Reply) { done() }))
 	}
 	c.mu.Unlock()
 	for _, w := range withdrawn {
-		w.answer(c, NewReply(queue.ErrConsumer))
+		w.answer(c, groupmsg.NewReply(queue.ErrConsumer))
 	}
 	if !connected {
 		done() // The next leader never learns of the channel.
 	}
+}
+
+// endChannel requeues a channel's unacked messages, and forgets its consumers. It removes and returns the channel's
+// pending gets and attaches.
+func (cs *clientSession) endChannel(id queue.ChannelID, failed Failed) (withdrawn []*call) {
+	cs.requeueUnacked(id, failed)
+	for _, n := range cs.consumers.keysOf(id) {
+		cs.consumers.remove(n)
+	}
+	return cs.calls.withdraw(id)
+}
+
+// queuesOf returns the queues from which a channel has consumers, unacked messages or requests that have followed a
+// move. It returns nil while no queue has moved.
+func (cs *clientSession) queuesOf(id queue.ChannelID) (queues []entry.QueueID) {
+	if !cs.config.Moves.anyMoved() {
+		return nil
+	}
+	for _, consumer := range cs.consumers.keysOf(id) {
+		queues = append(queues, cs.consumers.queueOf(consumer))
+	}
+	if ch := cs.channels[id]; ch != nil {
+		queues = append(queues, ch.followed...)
+		for q, unacked := range base.InKeyOrder(ch.unacked) {
+			if !unacked.Empty() {
+				queues = append(queues, q)
+			}
+		}
+	}
+	return queues
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/queue"
@@ -17,13 +18,13 @@ import (
 func TestRequestsToAGroupThatWasGivenUpDoNotBlock(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	there := u.Remote
-	away := link(func(*Message) bool { return false })
+	away := link(func(groupmsg.Message) bool { return false })
 	u.ledBy("b2", 1)
 	to := &Receiver{Cancelled: func(_ queue.ConsumerID, unseen bool) {
 		u.told = append(u.told, fmt.Sprint("cancelled, unseen: ", unseen))
 	}}
 	u.Attach(queue.Consumer{ID: 1, Channel: 1, Queue: 5}, to, func(error) {})
-	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: 1})
+	u.hearReply("b2", 1, 1, groupmsg.NewReply(nil))
 	u.MarkGone() // This has no effect: the broker is still connected.
 	u.EndGone()
 	if u.IsGone() {
@@ -88,20 +89,19 @@ func TestACancelTellsWhetherTheConsumerWasAttached(t *testing.T) {
 	u := newClientUnderTest(t, 1)
 	u.ledBy("b2", 1)
 	to := &Receiver{Cancelled: func(id queue.ConsumerID, unseen bool) { u.told = append(u.told, fmt.Sprint(id, " unseen: ", unseen)) }}
-	receive := func(m *Message, call uint64) {
-		m.Group, m.Term, m.Call = u.Group, 1, call
-		u.Receive("b2", m)
+	receive := func(b groupmsg.Body, call uint64) {
+		u.Receive("b2", groupmsg.Message{Term: 1, Call: call, Body: b})
 	}
 	for id := queue.ConsumerID(1); id <= 3; id++ {
 		u.Attach(queue.Consumer{ID: id, Channel: 1, Queue: 5}, to, func(error) {})
-		receive(NewAttachReply(id, 0, nil), uint64(id))
+		receive(groupmsg.Attached{Consumer: id}.Reply(), uint64(id))
 	}
-	receive(NewCancelled(1), 0)
+	receive(groupmsg.Cancelled{Consumer: 1}, 0)
 	u.LaneBroken("b2")
 	u.ledBy("b2", 1)
-	receive(NewCancelled(2), 0)
-	receive(NewAttachReply(3, 0, nil), 0)
-	receive(NewCancelled(3), 0)
+	receive(groupmsg.Cancelled{Consumer: 2}, 0)
+	receive(groupmsg.Attached{Consumer: 3}.Reply(), 0)
+	receive(groupmsg.Cancelled{Consumer: 3}, 0)
 	u.expect(nil, "1 unseen: false", "2 unseen: true", "3 unseen: false")
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
@@ -37,11 +38,10 @@ func (f Failed) among(q entry.QueueID, ranges []entry.Range) []entry.Range {
 // requeueUnacked submits ops that requeue a closed channel's unacked messages. It leaves out the rejected messages,
 // which stay with the channel until they are dead-lettered.
 //
-// The leader would also requeue the messages when it gets MsgClose. But if that leader failed first, the next one
-// would not know that they had been delivered. A submission, in contrast, is sent again to each new leader.
-// REQUIRES: mu held.
-func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
-	ch := c.mu.channels[id]
+// The leader would also requeue the messages when the channel is closed. But if that leader failed first, the next
+// one would not know that they had been delivered. A submission, in contrast, is sent again to each new leader.
+func (cs *clientSession) requeueUnacked(id queue.ChannelID, failed Failed) {
+	ch := cs.channels[id]
 	if ch == nil {
 		return
 	}
@@ -50,13 +50,13 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 	if ch.ofLink {
 		failed = Failed{}
 	}
-	rejected := c.mu.calls.rejected(id)
+	rejected := cs.calls.rejected(id)
 	s := &Submission{Ops: raftgroup.TakeOps(), NoTimeout: true}
 	// The op Return is a requeue with a reason. It has nothing to do with basic.return.
 	requeue := func(q entry.QueueID, why queue.Reason, ranges []entry.Range) {
 		if len(ranges) > 0 {
 			s.Ops = queue.AppendReturn(s.Ops, q, why, ranges)
-			s.Settlements = append(s.Settlements, Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
+			s.Settlements = append(s.Settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
 		}
 	}
 	for _, q := range slices.Sorted(maps.Keys(ch.unacked)) {
@@ -69,9 +69,9 @@ func (c *Client) requeueUnacked(id queue.ChannelID, failed Failed) {
 		requeue(q, queue.Released, held.Ranges())
 	}
 	if len(s.Settlements) > 0 {
-		c.submitLocked(s)
+		cs.submit(s)
 	} else {
 		raftgroup.GiveOps(s.Ops) // Return the unused buffer to its pool.
 	}
-	c.mu.channels.forgetClosed(id)
+	cs.channels.forgetClosed(id)
 }

@@ -3,42 +3,28 @@ package gateway
 import (
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 )
 
-// This file keeps the Client's session with the leader alive. The Client has three states:
-//
-//	any state -> greeting       resume: the Client has sent MsgHello and its own state
-//	greeting  -> accepted       the leader has answered that MsgHello
-//	any state -> disconnected   disconnect: a send has failed, the lane has broken, or MsgNotLeader has come
-//
-// The Client doesn't wait for the answer before it sends its state. It resumes for a new leader (SetLeader), for a
+// This file keeps the Client's session with the leader alive. The Client resumes it for a new leader (SetLeader), for a
 // restored lane (LaneRestored), and when it is not accepted in time (Tick).
-
-// helloTimeout is how long the Client waits for an answer to MsgHello before it retries. The
-// timeout doubles with each retry. Only the answer to the latest MsgHello counts, so with a fixed
-// timeout a slow leader could never accept the Client.
-const (
-	helloTimeout    = 100 * time.Millisecond
-	maxHelloTimeout = 5 * time.Second
-)
 
 // SetLeader sets the group's leader for a term. Earlier terms are ignored.
 func (c *Client) SetLeader(leader string, term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	same := term == c.mu.term && leader == c.mu.leader
-	if c.mu.err != nil || term < c.mu.term || (same && c.mu.state != disconnected) {
+	same := term == c.mu.link.term && leader == c.mu.link.leader
+	if c.mu.err != nil || term < c.mu.link.term || (same && c.mu.link.state != disconnected) {
 		return
 	}
 	if !same {
 		// The kept bodies are looked up by their log index. If most brokers have lost their disks, the new leader's
 		// log may have a different entry at that index.
-		c.mu.inlineBodies.clear()
-		c.mu.leader, c.mu.term, c.mu.timeout = leader, term, helloTimeout
-		c.isLocal.Store(c.mu.leader == c.Self)
+		c.Inline.clear()
+		c.mu.link.setLeader(leader, term)
 	}
-	c.resume()
+	c.mu.resume()
 }
 
 // LaneBroken is called when messages to a broker may have been lost. That broker may still be the
@@ -46,8 +32,8 @@ func (c *Client) SetLeader(leader string, term uint64) {
 func (c *Client) LaneBroken(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.leader == broker {
-		c.disconnect()
+	if c.mu.link.leader == broker {
+		c.mu.link.disconnect()
 	}
 }
 
@@ -55,8 +41,17 @@ func (c *Client) LaneBroken(broker string) {
 func (c *Client) LaneRestored(broker string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.leader == broker && c.mu.err == nil && c.mu.state == disconnected {
-		c.resume()
+	if c.mu.link.leader == broker && c.mu.err == nil && c.mu.link.state == disconnected {
+		c.mu.resume()
+	}
+}
+
+// Writable is called when the lane to a broker may have room again.
+func (c *Client) Writable(broker string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mu.link.leader == broker {
+		c.mu.link.flush()
 	}
 }
 
@@ -69,20 +64,22 @@ func (c *Client) Tick() (idle bool) {
 	paused := c.Pause.Epoch() != c.mu.epoch
 	stopped := c.mu.err != nil
 	switch {
-	case stopped || c.mu.leader == "":
-	case c.mu.state != accepted:
-		c.resumeIfOverdue(now)
+	case stopped || c.mu.link.leader == "":
+	case c.mu.link.state != accepted:
+		if c.mu.link.expireGreeting(now) {
+			c.mu.resume()
+		}
 	case paused:
 		c.checkSession(now)
 	}
 	timedOut := c.mu.submissions.takeTimedOut(now, c.Timeout)
 	gone := c.IsGone()
-	needless := c.takeDetachAndCloseCalls()
-	busy := c.mu.state != accepted || len(c.mu.submissions.unconfirmed) > 0 || gone || paused
+	needless := c.mu.takeNeedlessCalls()
+	busy := c.mu.link.state != accepted || len(c.mu.submissions.unconfirmed) > 0 || gone || paused
 	c.mu.Unlock()
 
 	for _, pending := range needless {
-		pending.answer(c, NewReply(nil))
+		pending.answer(c, groupmsg.NewReply(nil))
 	}
 	if gone {
 		c.EndGone()
@@ -93,84 +90,69 @@ func (c *Client) Tick() (idle bool) {
 	return stopped || !busy
 }
 
-// resumeIfOverdue resumes the session if the last attempt is as old as the timeout. REQUIRES: mu held.
-func (c *Client) resumeIfOverdue(now time.Time) {
-	if now.Sub(c.mu.greetedAt) < c.mu.timeout {
-		return
-	}
-	if c.mu.state == greeting {
-		c.mu.timeout = min(2*c.mu.timeout, maxHelloTimeout)
-	}
-	c.resume()
-}
-
-// disconnect marks the Client as disconnected, so that Tick resumes the session. REQUIRES: mu held.
-func (c *Client) disconnect() {
-	c.mu.state = disconnected
-	c.RequestTick()
-}
-
-// connect returns a function that sends a message to the given leader. That function returns false if
-// the message is lost. If this broker is named as the leader but has no replica of the group, connect
-// returns nil.
-func (c *Client) connect(leader string) func(*Message) bool {
+// connect returns the way to the given leader. If this broker is named as the leader but has no replica of the group,
+// connect returns nil.
+func (c *Client) connect(leader string) sender {
 	if leader != c.Self {
-		return func(m *Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
+		return func(m groupmsg.Message) bool { return c.Remote.SendTo(leader, ToLeader, m) }
 	}
 	srv := c.Local.Get(c.Group)
 	if srv == nil {
 		return nil
 	}
-	answer := func(m *Message) bool {
+	answer := func(m groupmsg.Message) bool {
 		c.Receive(leader, m)
 		return true
 	}
-	return func(m *Message) bool {
-		// This lets the Server pass results to the Client by a direct call.
-		m.local = c
-		return srv.OnLoopFor(m, func() { srv.Receive(leader, answer, m) })
+	from := origin{broker: leader, send: answer, local: c}
+	return func(m groupmsg.Message) bool {
+		return srv.OnLoopFor(m, func() { srv.receive(from, m) })
 	}
 }
 
-// resume sends MsgHello to the leader, followed by the Client's state. It drops the messages that were waiting to be
-// sent, because that state replaces them. REQUIRES: mu held throughout, so that nothing is sent in between.
-func (c *Client) resume() {
-	c.mu.state, c.mu.greetedAt, c.mu.waiting = disconnected, c.Now(), nil
-	c.mu.send = c.connect(c.mu.leader)
-	if c.mu.send == nil {
-		c.disconnect()
+// checkSession asks the leader whether the session has survived a pause of this process, that is, whether the leader
+// has neither suspended nor dismissed it. If it has survived, the channels still own all their deliveries. If not,
+// the leader answers NotLeader, and the Client resumes the session: it sends a new Hello and its state.
+//
+// Resuming after every pause would be simpler, but resuming discards the results in flight. A broker
+// that is starved of CPU pauses several times a second, so it would never confirm a publish.
+// REQUIRES: mu held.
+func (c *Client) checkSession(now time.Time) {
+	// If a check is already under way, wait for its answer. If that takes too long, resume the session instead.
+	if !c.mu.checkedAt.IsZero() {
+		if now.Sub(c.mu.checkedAt) >= maxHelloTimeout {
+			c.mu.resume()
+		}
 		return
 	}
-	c.mu.state, c.mu.checkedAt = greeting, time.Time{}
-	c.RequestTick()
-	c.mu.greetings++
-	c.mu.epoch = c.Pause.Epoch() // Read the epoch before reporting the unacked messages.
-	c.toLeader(NewHello(c.Session, c.mu.greetings))
-	if c.mu.state != disconnected {
-		// A failed send would have disconnected the Client. So the leader is reachable: undo any MarkGone.
-		c.Revive()
-	}
-
-	report := newChannelReport(c.mu.channels, c.toLeader)
-	report.sendConsumers(&c.mu.consumers, c.mu.calls.attachCalls())
-	report.sendChannels()
-	for _, s := range c.mu.submissions.unconfirmed {
-		if s != nil {
-			s.resubmitted = true
-			c.toLeader(s.message(c.Clock))
+	c.mu.checkedAt = now
+	epoch, greeting := c.Pause.Epoch(), c.mu.link.greetings
+	// The check borrows the call HasMember, and ignores the content of the answer. The leader answers this call only in
+	// a live session, and only after a majority has confirmed its leadership. So any answer proves that the session is
+	// alive.
+	answered := func(_ *Client, answer *groupmsg.Reply) {
+		if answer == nil {
+			return
+		}
+		c.mu.Lock()
+		hasSurvived := c.mu.confirmSession(greeting, epoch)
+		c.mu.Unlock()
+		if hasSurvived {
+			c.OnOwnership() // The connections have held their deliveries back since the pause.
 		}
 	}
-	// Rejections must precede MsgResumed, or their dead letters could be lost. Once the session has resumed, the
-	// leader may delete their queue: another broker's request may be waiting, or an auto-delete queue may have lost
-	// its last consumer.
-	rejections, otherCalls := c.mu.calls.toRepeat()
-	for _, m := range rejections {
-		c.toLeader(m)
+	c.callLocked(newCall(groupmsg.HasMember{}, answered))
+}
+
+// confirmSession records that the session was alive in the given epoch; each pause starts a new epoch. The parameter
+// greeting is the number of the last Hello before the check. If the Client has been disconnected or has sent
+// another Hello since, the check is out of date, and confirmSession returns false.
+func (cs *clientSession) confirmSession(greeting uint64, epoch uint32) bool {
+	if cs.link.state != accepted || cs.link.greetings != greeting {
+		return false
 	}
-	// After a pause of this process, a leader must say which deliveries the channels still own.
-	isOwnershipUnknown := !c.mu.ownerships.known(c.mu.epoch)
-	c.toLeader(NewResumed(c.mu.greetings, isOwnershipUnknown))
-	for _, m := range otherCalls {
-		c.toLeader(m)
-	}
+	cs.epoch, cs.checkedAt = epoch, time.Time{}
+	// From now on, OwnershipOf can answer for the deliveries from before the pause.
+	cs.ownerships.finish(epoch)
+	return true
 }

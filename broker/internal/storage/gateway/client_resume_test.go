@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -28,7 +29,7 @@ func (u *clientUnderTest) tickAfter(d time.Duration) {
 // of the process. The helper then verifies the ownership of a delivery from before the pause.
 func (u *clientUnderTest) answerCheck(want Ownership) {
 	u.t.Helper()
-	u.Receive("b2", &Message{Kind: MsgReply, Group: u.Group, Term: 1, Call: u.mu.calls.last})
+	u.hearReply("b2", 1, u.mu.calls.last, groupmsg.NewReply(nil))
 	if got := u.OwnershipOf(OwnershipKey{}, 1, 0, u.Pause.Epoch()); got != want {
 		u.t.Errorf("the ownership of a delivery from before the pause is %d, want %d", got, want)
 	}
@@ -48,11 +49,11 @@ func TestPausesDoNotRestartALiveSession(t *testing.T) {
 func TestASessionThatDidNotSurviveAPauseIsResumed(t *testing.T) {
 	u := newPausableClient(t)
 	u.tickAfter(2 * pause.Threshold)
-	u.Receive("b2", &Message{Kind: MsgNotLeader, Group: u.Group, Term: 1})
+	u.hear("b2", 1, groupmsg.NotLeader{})
 	u.Tick()
 	u.expect([]uint64{1})
 	u.ledBy("b2", 1)
-	u.answerCheck(Unknown) // Only MsgResumed can release the deliveries now.
+	u.answerCheck(Unknown) // Only Resumed can release the deliveries now.
 }
 
 func TestAClientResumesIfItsCheckIsNeverAnswered(t *testing.T) {
@@ -80,10 +81,10 @@ func TestASlowLeaderGetsTwiceAsLongForTheNextGreeting(t *testing.T) {
 func TestDeliveryReassignedDuringAPauseIsDropped(t *testing.T) {
 	u := newPausableClient(t)
 	u.tickAfter(2 * pause.Threshold)
-	for range 2 { // The leader answers the MsgHello from before the pause, and then the next MsgHello.
+	for range 2 { // The leader answers the Hello from before the pause, and then the next Hello.
 		u.ledBy("b2", 1)
-		u.Receive("b2", &Message{Kind: MsgReassigned, Group: u.Group, Term: 1, Ranges: []entry.Range{{First: 1, Last: 1}}})
-		u.Receive("b2", &Message{Kind: MsgResumed, Group: u.Group, Term: 1})
+		u.hear("b2", 1, groupmsg.Reassigned{Messages: []entry.Range{{First: 1, Last: 1}}})
+		u.hear("b2", 1, groupmsg.Resumed{})
 	}
 	u.answerCheck(Reassigned)
 }

@@ -15,12 +15,12 @@ import (
 // A submission may name queues that are held, or have moved: see Moves. The Client then submits one part for each such
 // queue, and one for the rest. The submission's callback gets the joined outcome of the parts.
 
-// mustSplit reports whether a submission names a queue whose ops must follow a move. REQUIRES: mu held.
-func (c *Client) mustSplit(s *Submission, released *move) bool {
-	if s.Here || !c.Moves.anyMoved() {
+// mustSplit reports whether a submission at a Client names a queue whose ops must follow a move. REQUIRES: at.mu held.
+func (ms *Moves) mustSplit(at *Client, s *Submission, released *move) bool {
+	if s.Here || !ms.anyMoved() {
 		return false
 	}
-	return queue.NamesQueue(s.Ops, func(q entry.QueueID) bool { return c.detour(q, released) != nil })
+	return queue.NamesQueue(s.Ops, func(q entry.QueueID) bool { return ms.detour(at, q, released) != nil })
 }
 
 // submitInParts submits the part that stays, and lets the others follow their queues.
@@ -31,7 +31,7 @@ func (c *Client) submitInParts(s *Submission, released *move) {
 	moves := make(map[entry.QueueID]*move)
 	moveOf := func(q entry.QueueID) *move {
 		if _, known := moves[q]; !known {
-			moves[q] = c.detour(q, released)
+			moves[q] = c.Moves.detour(c, q, released)
 		}
 		return moves[q]
 	}
@@ -42,11 +42,11 @@ func (c *Client) submitInParts(s *Submission, released *move) {
 		part := s.part(p, moveOf)
 		part.Done = func(o raftgroup.Outcome) { whole.add(p.Ordinals, o) }
 		if p.Place == nil {
-			c.submitLocked(part)
+			c.mu.submit(part)
 			continue
 		}
 		following = append(following, func() {
-			p.Place.follow(func(to *Client, released *move) { c.submitPart(to, released, part, p) })
+			p.Place.follow(func(to *Client, released *move) { submitPart(c, to, released, part, p) })
 		})
 	}
 	c.mu.Unlock()
@@ -58,8 +58,8 @@ func (c *Client) submitInParts(s *Submission, released *move) {
 
 // submitPart submits a part that has followed its queue. It refuses numbered publishes whose queue has changed its
 // group, because their other queues may not be there: see queue.Part. Their producer sends them again, by the new route.
-func (c *Client) submitPart(to *Client, released *move, part *Submission, p *queue.Part[*move]) {
-	if p.IsNumbered && to != c {
+func submitPart(from, to *Client, released *move, part *Submission, p *queue.Part[*move]) {
+	if p.IsNumbered && to != from {
 		refused := raftgroup.Outcome{Index: 1}
 		for i := range p.Ordinals {
 			refused.Ops = append(refused.Ops, queue.OpResult{Op: i, Kind: queue.Enqueue, Code: queue.Relocating})

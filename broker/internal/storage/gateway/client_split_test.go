@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -89,7 +90,7 @@ func TestADependentAckIsSkippedOnceItsQueueHasMoved(t *testing.T) {
 	u.b.expect("attach[{1 2}]")
 	u.a.Submit(&Submission{
 		Ops: queue.AppendSettleIfStored(publishTo(staying), moving, only(1)), Done: u.tellOutcome,
-		Settlements: []Settlement{{Channel: 1, Queue: moving, Ranges: only(1), Dependent: true}},
+		Settlements: []groupmsg.Settlement{{Channel: 1, Queue: moving, Ranges: only(1), Dependent: true}},
 	})
 	u.a.expect("enqueue 2")
 	u.b.expect()

@@ -1,18 +1,16 @@
 package gateway
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/queue"
-	"github.com/mirrormq/mirrormq/replicate"
 )
 
 // A submission passes through the Client in these steps:
 //
 //  1. Submit numbers it, and keeps it in mu.submissions.
-//  2. Its MsgSubmit goes to the leader (client_send.go).
-//  3. Each time the session resumes, the Client sends all kept submissions again (client_resume.go).
-//  4. The result arrives (Client.completed), from the leader or from this broker's mirror (AppliedAtMirror). The
-//     Client drops the submission.
+//  2. Its groupmsg.Submit goes to the leader (client_link.go).
+//  3. Each time the session resumes, the Client sends all kept submissions again (client_session.go).
+//  4. The result arrives, from the leader or from this broker's mirror (confirm.go). The Client drops the submission.
 //
 // The callback Done may run before step 4. If the submission is kept after that, it is "finished", and its result
 // doesn't call Done again:
@@ -36,73 +34,29 @@ func (c *Client) submit(s *Submission, released *move) {
 	case err != nil:
 		c.mu.Unlock()
 		s.callDone(raftgroup.Outcome{Err: err})
-	case c.mustSplit(s, released):
+	case c.Moves.mustSplit(c, s, released):
 		c.submitInParts(s, released)
 	default:
-		c.submitLocked(s)
+		c.mu.submit(s)
 		c.mu.Unlock()
 	}
 }
 
-// submitLocked numbers a submission, records it and sends it. REQUIRES: mu held, and the Client is
-// not stopped.
-func (c *Client) submitLocked(s *Submission) {
-	c.mu.submissions.add(s, c.Now())
-	s.weak = isWeak(s.Quorum, c.Voters)
+// submit numbers a submission, records it and sends it. REQUIRES: the Client is not stopped.
+func (cs *clientSession) submit(s *Submission) {
+	cs.submissions.add(s, cs.config.Now())
+	s.weak = isWeak(s.Quorum, cs.config.Voters)
 	// Acks may be held back briefly, so that several are sent together. A timer or the next message sends them.
-	held := c.hold(s)
+	held := cs.hold(s)
 	for _, n := range s.Settlements {
 		if !n.Dependent {
-			c.mu.channels.settled(n)
+			cs.channels.settled(n)
 		}
 	}
-	c.enqueue(s.message(c.Clock))
+	cs.link.enqueue(groupmsg.Message{Body: s.message(cs.config.Clock)})
 	if !held {
-		c.sendWaiting()
+		cs.link.flush()
 	}
-}
-
-// completed handles the result of a submission. The leader of the given term sent that result.
-func (c *Client) completed(term, seq uint64, o raftgroup.Outcome) {
-	if o.Index == 0 && o.Err == nil { // The submission is neither applied nor refused: it has only reached its weak quorum.
-		c.weaklyConfirmed(term, seq)
-		return
-	}
-	c.mu.Lock()
-	s := c.submission(term, seq)
-	if s != nil {
-		c.mu.submissions.remove(seq)
-		c.mu.submissions.progress = c.Now() // While results keep arriving, no submission times out.
-		c.mu.channels.settleDependent(s, o)
-	}
-	c.mu.Unlock()
-	if s != nil {
-		s.end(o)
-	}
-}
-
-// weaklyConfirmed handles a leader's report that a submission has reached its weak quorum. Reports
-// from earlier terms are ignored.
-func (c *Client) weaklyConfirmed(term, seq uint64) {
-	c.mu.Lock()
-	s := c.submission(term, seq)
-	completes := s != nil && !s.finished // The callback Done must run only once.
-	if completes {
-		s.finished = true
-	}
-	c.mu.Unlock()
-	if completes {
-		s.callDone(raftgroup.Outcome{})
-	}
-}
-
-// submission returns the pending submission with the given sequence number. It returns nil if there
-// is none, or if the given term is not the current term. REQUIRES: mu held.
-func (c *Client) submission(term, seq uint64) *Submission {
-	if term != c.mu.term || !c.mu.submissions.covers(seq) {
-		return nil
-	}
-	return c.mu.submissions.get(seq)
 }
 
 // Withdraw drops a pending submission whose caller has stopped waiting.
@@ -112,35 +66,6 @@ func (c *Client) Withdraw(s *Submission) {
 	// s has no sequence number if the Client was stopped already, or has submitted it in parts.
 	if c.mu.submissions.covers(s.seq) {
 		c.mu.submissions.remove(s.seq)
-		c.unsend(func(m *Message) bool { return m.Kind == MsgSubmit && m.SubmittedSeq() == s.seq })
-	}
-}
-
-// mayCompleteAtMirror reports whether a mirror can tell that a submission is complete. That is so if the submission
-// waits only for its commit. Settlements also change the leader's memory, so only the leader completes them.
-func mayCompleteAtMirror(quorum replicate.Quorum, settlements []Settlement) bool {
-	return quorum == replicate.QuorumMajority && len(settlements) == 0
-}
-
-// AppliedAtMirror confirms publishes once this broker's own replica has applied them, unless the leader's result
-// came first. The replica and the leader compute the same result.
-//
-// The confirm may come before the leader has applied the entry, but no client can notice that. The leader has
-// proposed the entry, and its answers to questions about a queue include all publishes that it has proposed. The
-// argument voters is the number of voters that the group has now.
-func (c *Client) AppliedAtMirror(term uint64, voters int, r *queue.Result, index uint64) {
-	if r.Session != c.Session {
-		return
-	}
-	c.mu.Lock()
-	s := c.submission(term, r.Seq)
-	// The shortcut assumes that a commit satisfies the ack quorum. While a replica is being replaced, a commit may
-	// need fewer disks than that quorum does. So the shortcut is only for a group that should have three voters, and
-	// has three.
-	commitSuffices := voters == 3 && c.Voters == 3
-	completes := commitSuffices && s != nil && s.WantsConfirm && mayCompleteAtMirror(s.Quorum, s.Settlements)
-	c.mu.Unlock()
-	if completes {
-		c.completed(term, r.Seq, raftgroup.Outcome{Ops: r.Ops, Index: index})
+		c.mu.link.unsendSubmission(s.seq)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -19,16 +20,16 @@ func TestPublishDoesNotTimeOutWhileResultsArrive(t *testing.T) {
 	w := NewClient(Config{Group: 1, Session: 7, Voters: 3})
 	w.Timeout = time.Minute
 	w.Now = func() time.Time { return now }
-	w.Remote = link(func(*Message) bool { return true })
+	w.Remote = link(func(groupmsg.Message) bool { return true })
 	told := make(map[int]error)
 	for i := range 3 {
 		w.Submit(&Submission{Ops: []byte("publish"), Done: func(o raftgroup.Outcome) { told[i] = o.Err }})
 	}
 	w.SetLeader("b2", 3)
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
+	w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Accepted{Greeting: 1}})
 	for i := range uint64(2) {
 		now = now.Add(50 * time.Second)
-		w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: 1 + i, Index: 9}}})
+		w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Results{appliedAt(1+i, 9)}})
 		w.Tick()
 	}
 	if len(told) != 2 || told[0] != nil || told[1] != nil {
@@ -66,9 +67,9 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 		t.Errorf("the outcomes are %v, want ErrPublishTimeout for the two submissions with publishes", told)
 	}
 	var sent []string
-	w.Remote = link(func(m *Message) bool {
-		if m.Kind == MsgSubmit {
-			sent = append(sent, string(m.SubmittedOps()))
+	w.Remote = link(func(m groupmsg.Message) bool {
+		if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit {
+			sent = append(sent, string(submit.Ops))
 		}
 		return true
 	})
@@ -76,8 +77,8 @@ func TestWithoutALeaderPublishesAreNackedAndAcksWait(t *testing.T) {
 	if len(sent) != 2 || sent[0] != "acks" || sent[1] != "both" {
 		t.Errorf("the leader got %q, want the two submissions with acks", sent)
 	}
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
-	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: 2, Index: 9}, {Seq: 3, Index: 9}}})
+	w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Accepted{Greeting: 1}})
+	w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Results{appliedAt(2, 9), appliedAt(3, 9)}})
 	if told["acks"] != nil || len(told) != 3 {
 		t.Errorf("the final outcomes are %v, want three, with success for the acks", told)
 	}
@@ -93,7 +94,7 @@ func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 	w.Now = func() time.Time { return now }
 	w.mu.channels.delivered(&queue.Delivery{Channel: channel, Queue: q, Message: 5}, byGet)
 	told := make(map[string]int)
-	hand := func(name string, settled ...Settlement) {
+	hand := func(name string, settled ...groupmsg.Settlement) {
 		w.Submit(&Submission{
 			Ops: []byte(name), Quorum: replicate.QuorumMajority, Settlements: settled, NoTimeout: len(settled) > 0, WantsConfirm: true,
 			Done: func(o raftgroup.Outcome) {
@@ -103,7 +104,7 @@ func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 		})
 	}
 	hand("publishes")
-	hand("acks and publishes", Settlement{Channel: channel, Queue: q, Ranges: []entry.Range{{First: 5, Last: 5}}, Requeued: false})
+	hand("acks and publishes", groupmsg.Settlement{Channel: channel, Queue: q, Ranges: []entry.Range{{First: 5, Last: 5}}, Requeued: false})
 	now = now.Add(2 * time.Minute)
 	w.Tick()
 	w.Tick()
@@ -111,19 +112,19 @@ func TestAcksOfTimedOutTransactionReachNextLeader(t *testing.T) {
 		t.Errorf("the completed submissions are %v, want two", told)
 	}
 	w.CloseChannel(channel, func() {}) // The failed commit closes the connection.
-	var sent []*Message
-	w.Remote = link(func(m *Message) bool {
-		if m.Kind == MsgSubmit {
-			sent = append(sent, m)
+	var sent []*groupmsg.Submit
+	w.Remote = link(func(m groupmsg.Message) bool {
+		if submit, isSubmit := m.Body.(*groupmsg.Submit); isSubmit {
+			sent = append(sent, submit)
 		}
 		return true
 	})
 	w.SetLeader("b2", 3)
-	if len(sent) != 1 || string(sent[0].SubmittedOps()) != "acks and publishes" || len(sent[0].Settlements) != 1 {
+	if len(sent) != 1 || string(sent[0].Ops) != "acks and publishes" || len(sent[0].Settlements) != 1 {
 		t.Fatalf("the leader got %v, want only the transaction that has acks, with one settlement", sent)
 	}
-	w.Receive("b2", &Message{Kind: MsgHello, Group: 1, Term: 3, seq: 1})
-	w.Receive("b2", &Message{Kind: MsgResults, Group: 1, Term: 3, Results: []Result{{Seq: sent[0].SubmittedSeq(), Index: 9}}})
+	w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Accepted{Greeting: 1}})
+	w.Receive("b2", groupmsg.Message{Term: 3, Body: groupmsg.Results{appliedAt(sent[0].Seq, 9)}})
 	if told["publishes"] != 1 || told["acks and publishes"] != 1 {
 		t.Errorf("the completion counts are %v, want 1 each", told)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -21,7 +22,7 @@ func (c *Client) AwaitRequests(ctx context.Context, held entry.QueueID) error {
 	c.mu.Lock()
 	last := c.mu.calls.last
 	c.mu.Unlock()
-	isEarlierEnd := func(w *call) bool { return w.message.Kind == MsgClose && w.message.Call <= last }
+	isEarlierEnd := func(w *call) bool { return is[groupmsg.Close](w) && w.number <= last }
 	isAwaited := func(w *call) bool { return !w.mayLast() && w.queue == held }
 	for {
 		c.mu.Lock()
@@ -44,13 +45,12 @@ func (c *Client) repeatSoon(w *call) {
 	if w == nil {
 		return
 	}
-	number, greeting := w.message.Call, c.mu.greetings
+	number, greeting := w.number, c.mu.link.greetings
 	c.AfterFunc(movedPause, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.mu.calls.all[number] == w && c.mu.greetings == greeting { // A resuming session has repeated it already.
-			again := w.message
-			c.toLeader(&again)
+		if c.mu.calls.all[number] == w && c.mu.link.greetings == greeting { // A resuming session has repeated it already.
+			c.mu.link.sendMessage(w.message())
 		}
 	})
 }
@@ -62,7 +62,7 @@ func (c *Client) repeatSoon(w *call) {
 // passOn has taken the consumer away by then.
 func (c *Client) cancelAndUnlock(id queue.ConsumerID, released *move) {
 	cancelled := c.mu.consumers.all[id]
-	if mv := c.detour(c.queueOf(id), released); cancelled != nil && mv != nil && mv.isHeld() {
+	if mv := c.Moves.detour(c, c.mu.consumers.queueOf(id), released); cancelled != nil && mv != nil && mv.isHeld() {
 		c.mu.Unlock()
 		mv.follow(func(_ *Client, released *move) {
 			c.mu.Lock()
@@ -78,34 +78,34 @@ func (c *Client) cancelAndUnlock(id queue.ConsumerID, released *move) {
 }
 
 // passOn gives another Client a queue's consumers, unacked messages and pending calls. That Client reports them to its
-// leader. The Client c drops the deliveries that it gets for those consumers from now on, as after a broken lane.
+// leader. The first Client drops the deliveries that it gets for those consumers from now on, as after a broken lane.
 // The last argument is the epoch of Config.Pause in which the queue's hold began.
 //
 // Only the goroutine that calls Moves.Transfer locks two Clients, so their order doesn't matter.
-func (c *Client) passOn(q entry.QueueID, to *Client, heldIn uint32) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func passOn(q entry.QueueID, from, to *Client, heldIn uint32) {
+	from.mu.Lock()
+	defer from.mu.Unlock()
 	to.mu.Lock()
 	defer to.mu.Unlock()
-	if c.mu.err != nil || to.mu.err != nil {
+	if from.mu.err != nil || to.mu.err != nil {
 		return
 	}
-	to.mu.ownerships.inherit(&c.mu.ownerships, q)
-	consumers, channels := c.takeQueue(q, to)
+	to.mu.ownerships.inherit(&from.mu.ownerships, q)
+	consumers, channels := from.mu.takeQueue(q, to)
 	for id, f := range base.InKeyOrder(consumers.all) {
 		to.mu.consumers.put(id, f)
 	}
 	for id, part := range channels {
 		to.mu.channels.open(id).add(q, part)
 	}
-	calls := c.mu.calls.takeOf(q)
+	calls := from.mu.calls.takeOf(q)
 	for _, w := range calls {
 		// The leader would deliver to a reported consumer at once, before its client has got the answer to this call.
-		if w.message.Kind == MsgAttach {
-			consumers.remove(w.message.Consumer.ID)
+		if is[groupmsg.Attach](w) {
+			consumers.remove(w.subject.Consumer)
 		}
 	}
-	report := newChannelReport(channels, to.toLeader)
+	report := newChannelReport(channels, &to.mu.link)
 	report.sendConsumers(consumers, nil)
 	report.sendChannels()
 	for _, w := range calls {
@@ -113,59 +113,45 @@ func (c *Client) passOn(q entry.QueueID, to *Client, heldIn uint32) {
 	}
 	// After a pause of this process, the new group may have given up on the report, and delivered the messages again.
 	// Only a resuming session learns which of them its channels still own.
-	if len(channels) > 0 && c.Pause.Epoch() != heldIn {
+	if len(channels) > 0 && from.Pause.Epoch() != heldIn {
 		to.mu.ownerships.epoch = min(to.mu.ownerships.epoch, heldIn)
-		if to.mu.state != disconnected {
-			to.resume()
+		if to.mu.link.state != disconnected {
+			to.mu.resume()
 		}
 	}
 }
 
 // takeQueue removes a queue's consumers and unacked messages. It returns the consumers, and the queue's part of each
-// channel. The channels stay, with a note of the other Client. REQUIRES: mu held.
-func (c *Client) takeQueue(q entry.QueueID, to *Client) (*consumerTable, channelTable) {
+// channel. The channels stay, with a note of the other Client.
+func (cs *clientSession) takeQueue(q entry.QueueID, to *Client) (*consumerTable, channelTable) {
 	consumers, channels := new(consumerTable), make(channelTable)
 	takePart := func(id queue.ChannelID) *channel {
-		ch := c.mu.channels.open(id)
+		ch := cs.channels.open(id)
 		if channels[id] == nil {
 			channels[id] = ch.take(q)
 			ch.noteOther(to)
 		}
 		return ch
 	}
-	for id, f := range base.InKeyOrder(c.mu.consumers.all) {
+	for id, f := range base.InKeyOrder(cs.consumers.all) {
 		if f.Queue == q {
-			c.noteMovedConsumer(takePart(f.Channel), id, q)
+			cs.consumers.noteMoved(takePart(f.Channel), id, q)
 			consumers.put(id, f)
-			c.mu.consumers.remove(id)
+			cs.consumers.remove(id)
 		}
 	}
-	for id, ch := range c.mu.channels {
+	for id, ch := range cs.channels {
 		if s := ch.unacked[q]; s != nil && !s.Empty() {
 			takePart(id)
 		}
 	}
 	// A channel that was closed has stayed only for its rejections.
 	for id := range base.InKeyOrder(channels) {
-		if c.mu.channels.forgetClosed(id) {
-			c.toLeader(NewClose(id))
+		if cs.channels.forgetClosed(id) {
+			cs.link.send(groupmsg.Close{Channel: id})
 		}
 	}
 	return consumers, channels
-}
-
-// noteMovedConsumer lets the requests that name only a consumer find its queue. REQUIRES: mu held.
-func (c *Client) noteMovedConsumer(ch *channel, id queue.ConsumerID, q entry.QueueID) {
-	base.Put(&c.mu.movedConsumers, id, q)
-	ch.movedConsumers = append(ch.movedConsumers, id)
-}
-
-// queueOf returns a consumer's queue, or 0 if the consumer is unknown. REQUIRES: mu held.
-func (c *Client) queueOf(id queue.ConsumerID) entry.QueueID {
-	if f := c.mu.consumers.all[id]; f != nil {
-		return f.Queue
-	}
-	return c.mu.movedConsumers[id]
 }
 
 // followForChannel is move.follow for a request that gives a channel messages: a Get, or the Attach of the given
@@ -179,7 +165,7 @@ func (c *Client) followForChannel(mv *move, id queue.ChannelID, consumer queue.C
 		ch.followed = append(ch.followed, mv.queue)
 	}
 	if consumer != 0 {
-		c.noteMovedConsumer(ch, consumer, mv.queue)
+		c.mu.consumers.noteMoved(ch, consumer, mv.queue)
 	}
 	c.mu.Unlock()
 	mv.follow(func(to *Client, released *move) {
@@ -200,29 +186,20 @@ func (c *Client) followForChannel(mv *move, id queue.ChannelID, consumer queue.C
 	})
 }
 
-// heldMoveOf returns the move of a held queue from which a channel has consumers, unacked messages or waiting
-// requests, or nil.
-// REQUIRES: mu held.
-func (c *Client) heldMoveOf(id queue.ChannelID, released *move) *move {
-	if !c.Moves.anyMoved() {
-		return nil
+// Locate returns where a message's body is now, if its queue has moved since this Client's group, or another one,
+// delivered it. The result "found" is false if the queue has not moved, or has lost the message.
+func (c *Client) Locate(ctx context.Context, q entry.QueueID, id entry.MessageID) (in entry.GroupID, ref entry.Ref, found bool) {
+	if c.Moves.find(q) == nil {
+		return 0, ref, false
 	}
-	var queues []entry.QueueID
-	for _, consumer := range c.mu.consumers.keysOf(id) {
-		queues = append(queues, c.queueOf(consumer))
+	var sent *call
+	reply, err := awaitAnswer(ctx, groupmsg.Locate{Queue: q, Message: id}, func(w *call) {
+		sent = w
+		c.call(w, nil)
+	})
+	places, _ := reply.Places()
+	if err != nil || len(places.Refs) == 0 {
+		return 0, ref, false
 	}
-	if ch := c.mu.channels[id]; ch != nil {
-		queues = append(queues, ch.followed...)
-		for q, unacked := range base.InKeyOrder(ch.unacked) {
-			if !unacked.Empty() {
-				queues = append(queues, q)
-			}
-		}
-	}
-	for _, q := range queues {
-		if mv := c.detour(q, released); mv != nil && mv.isHeld() {
-			return mv
-		}
-	}
-	return nil
+	return sent.at.Load().Group, places.Refs[0], true
 }

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -16,7 +18,7 @@ type consumer struct {
 	unwritten idset.Set
 	// detached is set if the consumer was detached while the set "unwritten" still had messages.
 	detached bool
-	// resuming is set when a resuming session sends the consumer's MsgAttach again, and until the leader answers.
+	// resuming is set when a resuming session sends the consumer's Attach again, and until the leader answers.
 	resuming bool
 	turn     *turn // nil unless it competes to be a stream's single active consumer: see turn.go
 }
@@ -25,7 +27,7 @@ func (f *consumer) channelID() queue.ChannelID { return f.Channel }
 
 // tellCancelled tells the consumer's connection that the leader has cancelled the consumer.
 func (f *consumer) tellCancelled() {
-	// If the cancel answers the MsgAttach of a resuming session, the consumer has ended while it was attached to no
+	// If the cancel answers the Attach of a resuming session, the consumer has ended while it was attached to no
 	// leader. Its queue may then have been lost rather than deleted.
 	unseen := f.resuming
 	f.to.Cancelled(f.ID, unseen)
@@ -47,6 +49,22 @@ func (f *consumer) dropUnwritten(ranges []entry.Range) (dropped int) {
 // consumerTable owns this broker's consumers in one group. Client.mu guards it.
 type consumerTable struct {
 	table[queue.ConsumerID, *consumer]
+	// moved has the queues of the consumers that another Client has got from this one: see Moves.
+	moved map[queue.ConsumerID]entry.QueueID
+}
+
+// queueOf returns a consumer's queue, or 0 if the consumer is unknown.
+func (t *consumerTable) queueOf(id queue.ConsumerID) entry.QueueID {
+	if f := t.all[id]; f != nil {
+		return f.Queue
+	}
+	return t.moved[id]
+}
+
+// noteMoved lets the requests that name only a consumer find its queue, until the consumer's channel ends.
+func (t *consumerTable) noteMoved(ch *channel, id queue.ConsumerID, q entry.QueueID) {
+	base.Put(&t.moved, id, q)
+	ch.movedConsumers = append(ch.movedConsumers, id)
 }
 
 // forget removes a detached consumer, or marks it for removal once its deliveries are written.
@@ -58,11 +76,10 @@ func (t *consumerTable) forget(id queue.ConsumerID) {
 	}
 }
 
-// noteReply updates the consumer that a MsgReply names, if it names one. Such a reply carries the consumer's rank
-// among single active consumers, which the next leader needs.
-func (t *consumerTable) noteReply(m *Message) {
-	if f := t.all[m.Consumer.ID]; f != nil {
-		f.Precedence = m.Consumer.Precedence
+// noteAttached records a consumer's rank among single active consumers, which the next leader needs.
+func (t *consumerTable) noteAttached(a groupmsg.Attached) {
+	if f := t.all[a.Consumer]; f != nil {
+		f.Precedence = a.Precedence
 		f.resuming = false
 	}
 }

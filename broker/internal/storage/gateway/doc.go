@@ -14,37 +14,43 @@
 //
 // The Server has a Session for the Client of each broker, including the leader's own broker. The
 // Server passes submissions to the group's raftgroup.Loop. It passes requests about consumers to its
-// Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler answers MsgReadIndex.
+// Handler, which is a queuegroup.Group. The topology group has no consumers, and its Handler answers ReadIndex.
 //
-// A Message is passed by pointer within a broker, and encoded between brokers: see Message.Append. Package peermsg
-// has the messages between brokers that concern no group.
+// The two ends exchange the messages of package groupmsg, such as Hello and Attach. A message is passed as it is within
+// a broker, and encoded between brokers. The receiver ignores messages from other terms. A call is a request with a
+// number. Its single answer is a groupmsg.Reply with the same number.
 //
 // A delivery names the place of its body in the group's log (an entry.Ref). If the leader sends the body along with
 // the delivery, the body is "inline". A delivery is "unwritten" until its connection has written it to the
 // consumer's socket. The Client reports that write as "credit", which lets the leader deliver more.
 //
-// A submission takes the same path whether the leader is local or remote. Client.Submit keeps the
-// Submission and sends a MsgSubmit. Session.submit turns that message into a raftgroup.Submission,
-// and Session.report passes the outcome back to Client.completed.
+// # A submission
+//
+// A submission takes the same path whether the leader is local or remote, and has one form at each end:
+//
+//  1. Client.Submit keeps the caller's Submission, so that it can send it again.
+//  2. A groupmsg.Submit carries a raftgroup.Submission, which Session.submit hands to the group's loop.
+//  3. Session.report sends its raftgroup.Outcome back, and the function decide confirms it (confirm.go).
 //
 // # Guide to the files
 //
-// On the client's broker:
+// On the client's broker, a Client locks a clientSession, which sends through a leaderLink:
 //
 //	a publish or an ack is submitted                client_submit.go: Client.Submit
-//	a message goes to the leader                    client_send.go: Client.toLeader
-//	acks are held back to be sent together          client_acks.go: Client.hold
+//	a publish is confirmed                          confirm.go: decide
+//	a message goes to the leader                    client_link.go: leaderLink.send
+//	acks are held back to be sent together          client_acks.go: clientSession.hold
 //	a request is sent, and waits for its answer     client_calls.go: Client.Call
 //	a queue is counted, purged or deleted           requests.go: Requests.Count, Purge, Delete
-//	a question spares the leader a ReadIndex round  witness.go: Witness.sign
+//	a question spares the leader a ReadIndex round  witness.go: Witness.report
 //	a consumer attaches, gets credit or detaches    client_consumers.go: Client.Attach, Credit, Detach
-//	a consumer that pulls gives its credit back     client_credit.go: Client.Reclaim
 //	a stream's consumers take turns                 turn.go: Client.TakeTurns
-//	a channel is closed                             client_consumers.go: Client.CloseChannel
+//	a channel is closed                             client_end_channel.go: Client.EndChannel
 //	a channel's unacked messages are recorded       client_channels.go: channelTable.delivered, settled
 //	deliveries, results and answers arrive          client_receive.go: Client.Receive
-//	the leader changes, or the lane was broken      client_resume.go: Client.SetLeader, resume
+//	the leader changes, or the lane was broken      client_resume.go: Client.SetLeader; client_session.go: resume
 //	consumers and unacked messages are reported     channel_report.go: channelReport
+//	requests follow a queue to another group        moves.go: Moves
 //	an in-memory group is lost with its broker      client_gone.go: Client.MarkGone
 //	deliveries are checked after a pause            ownership.go: Client.OwnershipOf
 //
@@ -57,30 +63,14 @@
 //	a new leader waits before it delivers           recovery.go: Server.Recovering
 //	a session claims reassigned messages            session_resume.go: Session.mustAwaitOthers, finishResume
 //
-// # Messages
-//
-// All messages about a group carry the fields Group and Term. The receiver ignores messages from other terms. A call
-// (a request that expects an answer) carries a number in Message.Call. The single answer is a MsgReply with the same
-// number. Each kind of message is documented at its constructor. Some values travel in general fields of Message
-// (seq, n, m, text, data, numbers), whose meaning depends on the kind. The kind's constructor stores them, and its
-// reader methods return them. Booleans are packed into the field n by flagBits: "flag 0" is its first argument, and
-// m.flag(0) reads it back. These files have the constructors and readers:
-//
-//	a session's start, submissions, deliveries and credit   message_session.go
-//	a Client's calls, and their replies                     message_calls.go, message_counts.go, browse.go
-//	bodies and backlogs from another broker's replica       message_bodies.go
-//	streams, and their chunks from another replica          stream.go, stream_chunks.go
-//
-// testdata/messages.txt records the encoding of each message.
-//
 // # The leader is lost
 //
-//  1. The Client hears of a new leader (SetLeader) and sends MsgHello.
-//  2. It resumes its session by sending, in this order: MsgAttach for each consumer, MsgLimit
-//     and MsgUnacked for each channel, MsgSubmit for each submission without a result (oldest
-//     first), the unanswered MsgDeadLetter calls, MsgResumed, and the other calls that have no answer yet.
+//  1. The Client hears of a new leader (SetLeader) and sends Hello.
+//  2. It resumes its session by sending, in this order: Attach for each consumer, Limit
+//     and Unacked for each channel, Submit for each submission without a result (oldest
+//     first), the unanswered DeadLetter calls, Resumed, and the other calls that have no answer yet.
 //  3. The Server is recovering, and delivers nothing yet. It waits until the Client of every reachable
-//     broker has sent MsgResumed, and until the resent submissions are applied. The wait is limited to
+//     broker has sent Resumed, and until the resent submissions are applied. The wait is limited to
 //     RecoveryTimeout for a silent broker, MaxRecoveryTimeout for a live broker, and SuspectTimeout
 //     for a previous leader that fell silent. The log lists the sessions that may hold unacked messages.
 //     While one of those is missing, the Server also waits for the brokers that its own broker has not
@@ -96,7 +86,7 @@
 //
 //  1. Both brokers are alive. The Server suspends the session: its consumers get nothing and
 //     keep their unacked messages. Other sessions are not affected.
-//  2. When the lane is restored, the Client sends MsgHello and resumes as above. If it hasn't done so
+//  2. When the lane is restored, the Client sends Hello and resumes as above. If it hasn't done so
 //     after remindAfter, the Server asks it to.
 //  3. A delivery that the Client has neither reported as unacked nor settled was lost in
 //     transit. It is delivered again to the same consumer, in order and
@@ -115,10 +105,10 @@
 //
 //  1. pause.Detector detects the pause and raises its epoch. Connections hold back deliveries that
 //     they received in an earlier epoch and have not yet written to their sockets.
-//  2. The Client asks whether its session has survived (client_pause.go). If not, the Client
-//     resumes, and reports the pause in MsgResumed.
+//  2. The Client asks whether its session has survived (Client.checkSession). If not, the Client
+//     resumes, and reports the pause in Resumed.
 //  3. When a Client reports a pause, the Server commits an entry to prove that it still leads. Then it
-//     sends MsgReassigned for messages that the channels no longer own, followed by MsgResumed.
+//     sends Reassigned for messages that the channels no longer own, followed by Resumed.
 //  4. OwnershipOf now returns Owned or Reassigned instead of Unknown. Connections write the
 //     owned deliveries and drop the rest.
 //

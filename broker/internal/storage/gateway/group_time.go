@@ -2,30 +2,16 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
+
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
-
-// errOldMove refuses the requests with which release 0.7.0 reads a queue's former group, to finish a move that 0.6.0
-// began. That broker then leaves the move to the group's leader: see package upgrade.
-var errOldMove = errors.New("the group's leader finishes this move itself")
-
-// NewTime asks for the time on the group's clock.
-func NewTime() *Message { return &Message{Kind: MsgTime} }
-
-// NewTimeReply answers a MsgTime with the group's time in Unix nanoseconds. It refuses a request that names a queue.
-func NewTimeReply(request *Message, now int64) *Message {
-	if request.Queue != 0 {
-		return NewReply(errOldMove)
-	}
-	return &Message{Kind: MsgReply, n: uint64(now)}
-}
 
 // Time returns the time on the group's clock.
 func (r Requests) Time(ctx context.Context) (time.Time, error) {
-	m, err := r.leader.callAndWait(ctx, NewTime())
-	return time.Unix(0, int64(m.n)), err
+	m, err := r.leader.callAndWait(ctx, groupmsg.AskTime{})
+	return time.Unix(0, m.Time().UnixNano), err
 }
 
 // Requests.Ahead reads two clocks up to maxReadings times. It stops at the first reading that took at most

@@ -1,20 +1,23 @@
 package gateway
 
-import "github.com/mirrormq/mirrormq/internal/model/entry"
+import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
+)
 
 // Handler manages consumers and their unsettled deliveries for a Server. All methods are called on
 // the group's loop.
 type Handler interface {
 	// Serve handles a message of a session.
-	Serve(*Session, *Message)
+	Serve(*Session, groupmsg.Message)
 	// NoteSettled finds the messages that a submission settles, and removes them from their channels. It
 	// is called before the loop gets the submission.
-	NoteSettled(*Session, *Message)
+	NoteSettled(*Session, *groupmsg.Submit)
 	// AwaitRequeued pauses the consumers whose messages are requeued by a submission, until the
 	// requeue is applied. It is called once the loop has the submission.
-	AwaitRequeued(*Message)
+	AwaitRequeued(*groupmsg.Submit)
 	// MayRefuse reports whether an op of a submission could fail, for example because its queue is gone or has a limit.
-	MayRefuse(*Message) bool
+	MayRefuse(ops []byte) bool
 
 	// Suspend stops deliveries to a session. The session keeps its unacked messages.
 	Suspend(*Session)
@@ -41,14 +44,14 @@ type Handler interface {
 // NoHandler is the Handler of a group without consumers.
 type NoHandler struct{}
 
-func (NoHandler) Serve(*Session, *Message)             {}
-func (NoHandler) NoteSettled(*Session, *Message)       {}
-func (NoHandler) AwaitRequeued(*Message)               {}
-func (NoHandler) MayRefuse(*Message) bool              { return false }
-func (NoHandler) Suspend(*Session)                     {}
-func (NoHandler) BeginResume(*Session, *Session)       {}
-func (NoHandler) FinishResume(*Session)                {}
-func (NoHandler) Release(*Session)                     {}
-func (NoHandler) AllSessionsKnown() bool               { return true }
-func (NoHandler) MayBeReassigned(entry.SessionID) bool { return false }
-func (NoHandler) PrepareDispatch() bool                { return true }
+func (NoHandler) Serve(*Session, groupmsg.Message)       {}
+func (NoHandler) NoteSettled(*Session, *groupmsg.Submit) {}
+func (NoHandler) AwaitRequeued(*groupmsg.Submit)         {}
+func (NoHandler) MayRefuse([]byte) bool                  { return false }
+func (NoHandler) Suspend(*Session)                       {}
+func (NoHandler) BeginResume(*Session, *Session)         {}
+func (NoHandler) FinishResume(*Session)                  {}
+func (NoHandler) Release(*Session)                       {}
+func (NoHandler) AllSessionsKnown() bool                 { return true }
+func (NoHandler) MayBeReassigned(entry.SessionID) bool   { return false }
+func (NoHandler) PrepareDispatch() bool                  { return true }

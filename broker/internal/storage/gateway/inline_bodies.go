@@ -1,13 +1,17 @@
 package gateway
 
 import (
+	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 const (
-	// MaxInlineBytes bounds the bodies in one MsgDeliver. Bodies are sent inline if the Client's
+	// MaxInlineBytes bounds the bodies in one Deliver. Bodies are sent inline if the Client's
 	// broker has no replica of the group, the leader has the bodies in memory, and the lane has room.
 	// Other bodies are fetched before they are written to the consumer's socket.
 	MaxInlineBytes = 1 << 20
@@ -18,6 +22,10 @@ const (
 	inlineOverhead = 256
 )
 
+// ErrBodyUnavailable is wrapped by the errors of a read that has waited in vain: this broker's replica of the group
+// lags, or no other replica answers. Another broker may have the body.
+var ErrBodyUnavailable = errors.New("broker: the message is not available on this broker")
+
 // UpcomingBodies lists the bodies that a connection will write next, roughly in order. The list is
 // used to read ahead when bodies are fetched from another broker.
 type UpcomingBodies interface {
@@ -26,9 +34,55 @@ type UpcomingBodies interface {
 	At(i int) (entry.GroupID, entry.Ref, bool)
 }
 
-// inlineBodies holds the bodies that came with deliveries and are not written yet. The bodies from
+// InlineBodies holds the bodies that came with a Client's deliveries, until the connections write them. It is safe for
+// concurrent use.
+type InlineBodies struct {
+	mayHaveBodies atomic.Bool // spares the lock while the broker reads all bodies from its replica
+	mu            struct {
+		sync.Mutex
+		kept keptBodies
+	}
+}
+
+// put keeps the bodies of deliveries. The list of bodies is empty, or has an element for each delivery.
+func (b *InlineBodies) put(deliveries []queue.Delivery, bodies [][]byte) {
+	if len(bodies) == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.kept.put(deliveries, bodies)
+	b.mayHaveBodies.Store(true)
+}
+
+// Take returns a body. It succeeds once for each delivery that carried the body.
+func (b *InlineBodies) Take(ref entry.Ref) ([]byte, bool) {
+	if !b.mayHaveBodies.Load() {
+		return nil, false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	body, ok := b.mu.kept.take(ref)
+	b.mayHaveBodies.Store(len(b.mu.kept.bodies) > 0)
+	return body, ok
+}
+
+// Has reports whether Take would return a body.
+func (b *InlineBodies) Has(ref entry.Ref) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.kept.bodies[ref].from != nil
+}
+
+func (b *InlineBodies) clear() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.kept = keptBodies{}
+}
+
+// keptBodies is the content of InlineBodies. The bodies from
 // one Message share its memory, so they are dropped together, oldest Message first.
-type inlineBodies struct {
+type keptBodies struct {
 	bodies   map[entry.Ref]inlineBody
 	messages []*inlineMessage // oldest first; some may have no bodies left
 	bytes    int              // the sum of the messages' bytes
@@ -49,16 +103,16 @@ type inlineMessage struct {
 	kept  int // the number of bodies that are not written yet
 }
 
-// put keeps the bodies that came in m. Beyond maxKeptInline, it drops the bodies of the oldest Messages, but never
-// those of m.
-func (b *inlineBodies) put(m *Message) {
-	from := &inlineMessage{refs: make([]entry.Ref, 0, len(m.Bodies))}
-	for i, body := range m.Bodies {
+// put keeps the bodies that came in one Message. Beyond maxKeptInline, it drops the bodies of the oldest Messages, but
+// never the new ones.
+func (b *keptBodies) put(deliveries []queue.Delivery, bodies [][]byte) {
+	from := &inlineMessage{refs: make([]entry.Ref, 0, len(bodies))}
+	for i, body := range bodies {
 		// This delivery came without its body.
 		if len(body) == 0 {
 			continue
 		}
-		ref := m.Deliveries[i].Ref
+		ref := deliveries[i].Ref
 		if known, ok := b.bodies[ref]; ok {
 			known.deliveries++
 			b.bodies[ref] = known
@@ -91,7 +145,7 @@ func (b *inlineBodies) put(m *Message) {
 }
 
 // take returns a body. It succeeds once for each delivery that carried the body.
-func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
+func (b *keptBodies) take(ref entry.Ref) ([]byte, bool) {
 	known, ok := b.bodies[ref]
 	if !ok {
 		return nil, false
@@ -113,7 +167,7 @@ func (b *inlineBodies) take(ref entry.Ref) ([]byte, bool) {
 }
 
 // drop forgets the remaining bodies of m.
-func (b *inlineBodies) drop(m *inlineMessage) {
+func (b *keptBodies) drop(m *inlineMessage) {
 	for _, ref := range m.refs {
 		// The body may have been taken, and then have come again in a later Message. That copy must stay.
 		if b.bodies[ref].from == m {
@@ -128,7 +182,7 @@ func (b *inlineBodies) drop(m *inlineMessage) {
 }
 
 // trim removes leading messages that have no bodies left.
-func (b *inlineBodies) trim() {
+func (b *keptBodies) trim() {
 	for len(b.messages) > 0 && b.messages[0].kept == 0 {
 		b.messages[0] = nil
 		b.messages = b.messages[1:]
@@ -137,5 +191,3 @@ func (b *inlineBodies) trim() {
 		b.messages = nil
 	}
 }
-
-func (b *inlineBodies) clear() { *b = inlineBodies{} }

@@ -9,10 +9,10 @@ import (
 
 // If a consumer is cancelled before its delivery arrives, nobody takes the delivery's body.
 func TestUntakenBodyDoesNotPinLaterMessages(t *testing.T) {
-	var b inlineBodies
+	var b keptBodies
 	put := func(index uint64) entry.Ref {
 		ref := entry.Ref{Index: index, Size: 1}
-		b.put(&Message{Deliveries: []queue.Delivery{{Ref: ref}}, Bodies: [][]byte{{'x'}}})
+		b.put([]queue.Delivery{{Ref: ref}}, [][]byte{{'x'}})
 		return ref
 	}
 	put(1)

@@ -82,7 +82,7 @@ func (ms *Moves) Transfer(q entry.QueueID, from, to *Client) {
 	mv.mu.holder = to
 	mv.mu.Unlock()
 	if holder != to {
-		holder.passOn(q, to, heldIn)
+		passOn(q, holder, to, heldIn)
 	}
 }
 
@@ -158,17 +158,27 @@ func (mv *move) holder() *Client {
 
 func (mv *move) isHeld() bool { return mv.home.Load() == nil }
 
-// detour returns the move that a request for a queue must follow, or nil if the request goes to the Client's own
-// group.
+// detour returns the move that a request for a queue must follow from a Client, or nil if the request goes to that
+// Client's own group.
 //
-// REQUIRES: mu is held until the request is recorded. AwaitRequests then misses no request from before a hold.
-func (c *Client) detour(q entry.QueueID, released *move) *move {
-	mv := c.Moves.find(q)
-	if mv == nil || mv == released || mv.home.Load() == c {
+// REQUIRES: at.mu is held until the request is recorded. AwaitRequests then misses no request from before a hold.
+func (ms *Moves) detour(at *Client, q entry.QueueID, released *move) *move {
+	mv := ms.find(q)
+	if mv == nil || mv == released || mv.home.Load() == at {
 		return nil
 	}
 	return mv
 }
 
+// firstHeld returns the first detour of the given queues that waits for the end of a hold, or nil.
+func (ms *Moves) firstHeld(at *Client, queues []entry.QueueID, released *move) *move {
+	for _, q := range queues {
+		if mv := ms.detour(at, q, released); mv != nil && mv.isHeld() {
+			return mv
+		}
+	}
+	return nil
+}
+
 // IsElsewhere reports whether requests for a queue are held, or go to another group.
-func (c *Client) IsElsewhere(q entry.QueueID) bool { return c.detour(q, nil) != nil }
+func (c *Client) IsElsewhere(q entry.QueueID) bool { return c.Moves.detour(c, q, nil) != nil }

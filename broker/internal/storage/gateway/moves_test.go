@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -50,26 +51,26 @@ func (u *movingBroker) newGroup(id entry.GroupID) *playedGroup {
 		AfterFunc: func(_ time.Duration, f func()) { u.timers = append(u.timers, f) },
 	})
 	g.SetLeader("leader", 1)
-	g.receive(&Message{Kind: MsgHello, seq: g.mu.greetings})
+	g.receive(groupmsg.Accepted{Greeting: g.mu.link.greetings})
 	g.sent = nil
 	return g
 }
 
-func (g *playedGroup) record(m *Message) bool {
-	names := map[Kind]string{
-		MsgAttach: "attach", MsgDetach: "detach", MsgGet: "get", MsgPurge: "purge", MsgClose: "close", MsgUnacked: "unacked",
-		MsgCredit: "credit", MsgDeadLetter: "reject", MsgBrowse: "browse", MsgHello: "hello", MsgResumed: "resumed",
+func (g *playedGroup) record(m groupmsg.Message) bool {
+	text := strings.ToLower(strings.TrimPrefix(fmt.Sprintf("%T", m.Body), "groupmsg."))
+	switch body := m.Body.(type) {
+	case *groupmsg.Submit:
+		text, g.open = describeOps(body.Ops), append(g.open, body.Seq)
+	case groupmsg.Limit:
+		if body.Prefetch == 0 { // It only says that the channel is open.
+			return true
+		}
+		text = fmt.Sprint("limit ", body.Prefetch)
+	case groupmsg.DeadLetter:
+		text = "reject"
 	}
-	text := names[m.Kind]
-	switch {
-	case m.Kind == MsgSubmit:
-		text, g.open = describeOps(m.SubmittedOps()), append(g.open, m.SubmittedSeq())
-	case m.Kind == MsgLimit && m.Prefetch() == 0: // It only says that the channel is open.
-		return true
-	case m.Kind == MsgLimit:
-		text = fmt.Sprint("limit ", m.Prefetch())
-	case len(m.Ranges) > 0:
-		text += fmt.Sprint(m.Ranges)
+	if named := groupmsg.SubjectOf(m.Body).Messages; len(named) > 0 {
+		text += fmt.Sprint(named)
 	}
 	g.sent, g.lastCall = append(g.sent, text), max(g.lastCall, m.Call)
 	return true
@@ -95,22 +96,20 @@ func describeOps(ops []byte) string {
 	return strings.Join(all, " + ")
 }
 
-func (g *playedGroup) receive(m *Message) {
-	m.Group, m.Term = g.Group, 1
-	g.Receive("leader", m)
+func (g *playedGroup) receive(b groupmsg.Body) {
+	g.Receive("leader", groupmsg.Message{Group: g.Group, Term: 1, Body: b})
 }
 
 // answer answers the latest call.
-func (g *playedGroup) answer(m *Message) {
-	m.Call = g.lastCall
-	g.receive(m)
+func (g *playedGroup) answer(r *groupmsg.Reply) {
+	g.Receive("leader", groupmsg.Message{Group: g.Group, Term: 1, Call: g.lastCall, Body: r})
 }
 
 // apply completes the oldest submission.
 func (g *playedGroup) apply(results ...queue.OpResult) {
 	seq := g.open[0]
 	g.open = g.open[1:]
-	g.receive(NewResults(newResult(seq, raftgroup.Outcome{Index: 9, Ops: results})))
+	g.receive(groupmsg.Results{{Seq: seq, Outcome: raftgroup.Outcome{Index: 9, Ops: results}}})
 }
 
 func (g *playedGroup) expect(want ...string) {
@@ -157,14 +156,14 @@ func (u *movingBroker) attach(at *playedGroup) {
 }
 
 func (g *playedGroup) deliver(id entry.MessageID) {
-	g.receive(NewDeliver([]queue.Delivery{{Consumer: 5, Channel: 1, Queue: moving, Message: id}}, nil, nil))
+	g.receive(groupmsg.Deliver{Deliveries: []queue.Delivery{{Consumer: 5, Channel: 1, Queue: moving, Message: id}}})
 }
 
 // newConsumingBroker returns a broker whose consumer has the unacked messages 1 and 2 from group A.
 func newConsumingBroker(t *testing.T) *movingBroker {
 	u := newMovingBroker(t)
 	u.attach(u.a)
-	u.a.answer(NewReply(nil))
+	u.a.answer(groupmsg.NewReply(nil))
 	u.a.deliver(1)
 	u.a.deliver(2)
 	u.a.sent, u.told = nil, nil
@@ -174,10 +173,10 @@ func newConsumingBroker(t *testing.T) *movingBroker {
 func only(id entry.MessageID) []entry.Range { return []entry.Range{{First: id, Last: id}} }
 
 func (g *playedGroup) ack(id entry.MessageID) {
-	g.Submit(&Submission{Ops: queue.AppendSettle(nil, moving, only(id)), Settlements: []Settlement{{Channel: 1, Queue: moving, Ranges: only(id)}}})
+	g.Submit(&Submission{Ops: queue.AppendSettle(nil, moving, only(id)), Settlements: []groupmsg.Settlement{{Channel: 1, Queue: moving, Ranges: only(id)}}})
 }
 
-func (g *playedGroup) purge() { g.Call(NewPurge(moving), func(*Message) {}) }
+func (g *playedGroup) purge() { g.Call(groupmsg.Purge{Queue: moving}, func(*groupmsg.Reply) {}) }
 
 func TestHeldRequestsKeepTheirOrderAcrossClients(t *testing.T) {
 	for _, isCancelled := range []bool{false, true} {
@@ -187,7 +186,7 @@ func TestHeldRequestsKeepTheirOrderAcrossClients(t *testing.T) {
 		u.b.purge()
 		u.a.Get(moving, 1, false, func(GetReply) {})
 		u.b.ack(2)
-		u.a.Call(NewPurge(staying), func(*Message) {})
+		u.a.Call(groupmsg.Purge{Queue: staying}, func(*groupmsg.Reply) {})
 		u.a.expect("purge")
 		u.b.expect()
 		home, other := u.b, u.a
@@ -229,16 +228,16 @@ func TestAConsumerAndItsUnackedMessagesFollowTheirQueue(t *testing.T) {
 
 	u.a.Limit(1, 4)
 	u.a.Detach(5, func() { u.tell("detached") })
-	u.b.answer(NewReply(nil))
+	u.b.answer(groupmsg.NewReply(nil))
 	u.expectTold("detached")
 	u.a.CloseChannel(1, func() { u.tell("closed") })
 	u.a.expect("limit 4", "close")
 	u.b.expect("limit 4", "detach", "requeue[{2 3}]", "close")
-	u.a.answer(NewReply(nil))
+	u.a.answer(groupmsg.NewReply(nil))
 	u.expectTold()
-	u.b.answer(NewReply(nil))
+	u.b.answer(groupmsg.NewReply(nil))
 	u.expectTold("closed")
-	if u.a.HasChannels() || u.b.HasChannels() || len(u.a.mu.movedConsumers) > 0 {
+	if u.a.HasChannels() || u.b.HasChannels() || len(u.a.mu.consumers.moved) > 0 {
 		t.Error("a Client keeps state of the closed channel, want none")
 	}
 }
@@ -296,7 +295,7 @@ func TestAGetThatHasFollowedItsQueueIsRequeuedWithItsChannel(t *testing.T) {
 	u := newMovingBroker(t)
 	u.release(u.a, u.b)
 	u.a.Get(moving, 1, false, func(r GetReply) { u.tell("from ", r.Group) })
-	u.b.answer(NewGetReply([]queue.Delivery{{Channel: 1, Queue: moving, Message: 4}}, nil, 0))
+	u.b.answer(groupmsg.Got{Deliveries: []queue.Delivery{{Channel: 1, Queue: moving, Message: 4}}}.Reply())
 	u.expectTold("from 2")
 	u.a.CloseChannel(1, func() {})
 	u.b.expect("get", "requeue[{4 4}]", "close")
@@ -308,7 +307,7 @@ func TestAPendingRejectionIsRepeatedInTheNewGroup(t *testing.T) {
 	u.a.CloseChannel(1, func() {})
 	u.a.expect("reject[{1 1}]", "requeue[{2 2}]", "close")
 	u.release(u.a, u.b)
-	u.b.answer(NewReply(nil))
+	u.b.answer(groupmsg.NewReply(nil))
 	u.b.expect("unacked[{1 1}]", "reject[{1 1}]", "close")
 	u.expectTold("dead-lettered")
 	if u.a.HasChannels() || u.b.HasChannels() {
@@ -318,16 +317,16 @@ func TestAPendingRejectionIsRepeatedInTheNewGroup(t *testing.T) {
 
 func TestACallForAFrozenQueueIsRepeated(t *testing.T) {
 	u := newMovingBroker(t)
-	u.a.Call(NewPurge(moving), func(m *Message) { u.tell(m.Err()) })
-	u.a.answer(NewReply(ErrMoved))
+	u.a.Call(groupmsg.Purge{Queue: moving}, func(m *groupmsg.Reply) { u.tell(m.Err()) })
+	u.a.answer(groupmsg.NewReply(groupmsg.ErrMoved))
 	u.fireTimers()
 	u.a.expect("purge", "purge")
-	u.a.answer(NewReply(ErrMoved))
+	u.a.answer(groupmsg.NewReply(groupmsg.ErrMoved))
 	u.release(u.a, u.b)
 	u.fireTimers()
 	u.a.expect()
 	u.b.expect("purge")
-	u.b.answer(NewReply(nil))
+	u.b.answer(groupmsg.NewReply(nil))
 	u.expectTold("<nil>")
 }
 
@@ -335,10 +334,10 @@ func TestACallForAFrozenQueueIsRepeated(t *testing.T) {
 func TestAPendingAttachIsNotReportedAsAConsumer(t *testing.T) {
 	u := newMovingBroker(t)
 	u.attach(u.a)
-	u.a.answer(NewReply(ErrMoved))
+	u.a.answer(groupmsg.NewReply(groupmsg.ErrMoved))
 	u.transfer(u.a, u.b)
 	u.b.expect("attach")
-	u.b.answer(NewReply(nil))
+	u.b.answer(groupmsg.NewReply(nil))
 	u.expectTold("attached <nil>")
 }
 
@@ -362,7 +361,7 @@ func TestAHoldWaitsForTheEarlierRequestsOfItsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newConsumingBroker(t)
 		u.a.DeadLetter(1, &topology.Queue{ID: moving}, only(1), func() {}) // It may last long, so it doesn't count.
-		u.a.Call(NewPurge(staying), func(*Message) {})
+		u.a.Call(groupmsg.Purge{Queue: staying}, func(*groupmsg.Reply) {})
 		u.a.purge()
 		u.hold(u.a)
 		result := make(chan error, 1)
@@ -377,7 +376,7 @@ func TestAHoldWaitsForTheEarlierRequestsOfItsQueue(t *testing.T) {
 		expectWaiting("the earlier submissions")
 		u.a.apply()
 		expectWaiting("the purge")
-		u.a.answer(NewReply(nil))
+		u.a.answer(groupmsg.NewReply(nil))
 		u.a.apply()
 		expectWaiting("a result after the purge's answer")
 		u.a.apply()
@@ -399,7 +398,7 @@ func TestAHoldWaitsForTheEarlierEndOfAChannel(t *testing.T) {
 		if len(result) > 0 {
 			t.Fatal("the wait has ended, want it to wait for the channel's end")
 		}
-		u.a.answer(NewReply(nil))
+		u.a.answer(groupmsg.NewReply(nil))
 		u.a.apply()
 		synctest.Wait()
 		u.a.apply()
@@ -433,8 +432,8 @@ func TestALocatedBodyIsInTheGroupThatHasAnswered(t *testing.T) {
 		u.release(u.a, u.b)
 		go locate()
 		synctest.Wait()
-		u.b.expect("browse[{4 4}]")
-		u.b.answer(NewBrowseReply([]entry.Ref{{Index: 5, Offset: 6, Size: 7}}))
+		u.b.expect("locate[{4 4}]")
+		u.b.answer(groupmsg.Places{Refs: []entry.Ref{{Index: 5, Offset: 6, Size: 7}}}.Reply())
 		synctest.Wait()
 		u.expectTold("0 {0 0 0} false", "2 {5 6 7} true")
 	})
@@ -454,13 +453,13 @@ func TestAPauseDuringAHoldMakesTheNewGroupDecideOnOwnership(t *testing.T) {
 	u.hold(u.a)
 	detector.Assume()
 	u.b.Tick()
-	u.b.answer(NewReply(nil)) // The session with the new group has survived.
+	u.b.answer(groupmsg.NewReply(nil)) // The session with the new group has survived.
 	expect(1, Unknown)
 	u.release(u.a, u.b)
 	expect(1, Unknown)
-	u.b.receive(&Message{Kind: MsgHello, seq: u.b.mu.greetings})
-	u.b.receive(NewReassigned(1, moving, only(1)))
-	u.b.receive(&Message{Kind: MsgResumed})
+	u.b.receive(groupmsg.Accepted{Greeting: u.b.mu.link.greetings})
+	u.b.receive(groupmsg.Reassigned{Channel: 1, Queue: moving, Messages: only(1)})
+	u.b.receive(groupmsg.Resumed{})
 	expect(1, Reassigned)
 	expect(2, Owned)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
@@ -21,8 +22,8 @@ import (
 //
 //	event                                             message 7    message 8
 //	epoch 1 begins, and the Client claims 7 and 8     Unknown      Unknown
-//	MsgReassigned refuses 7 (ownerships.refuse)       Unknown      Unknown
-//	MsgResumed ends the answers (ownerships.finish)   Reassigned   Owned
+//	the leader refuses 7 (ownerships.refuse)          Unknown      Unknown
+//	the leader ends its answers (ownerships.finish)   Reassigned   Owned
 //
 // If message 7 is delivered to the channel again in epoch 1, that refusal doesn't apply to the new delivery.
 type Ownership uint8
@@ -44,7 +45,7 @@ type OwnershipKey struct {
 // argument "now" is the current epoch, which is later.
 func (c *Client) OwnershipOf(key OwnershipKey, message entry.MessageID, arrived, now uint32) Ownership {
 	c.mu.Lock()
-	own, mv := c.mu.ownerships.of(key, message, arrived, now), c.detour(key.Queue, nil)
+	own, mv := c.mu.ownerships.of(key, message, arrived, now), c.Moves.detour(c, key.Queue, nil)
 	wasRefused := c.mu.ownerships.hasRefused(key, message, arrived)
 	c.mu.Unlock()
 	if mv == nil {
@@ -100,8 +101,8 @@ func (o *ownerships) refuse(key OwnershipKey, ranges []entry.Range, epoch uint32
 	}
 }
 
-// finish records that a leader has answered all claims of an epoch. The Client calls it for each MsgResumed, and when
-// it learns that its session has survived a pause, so that no claims were needed (confirmSession).
+// finish records that a leader has answered all claims of an epoch. The Client calls it for each groupmsg.Resumed, and
+// when it learns that its session has survived a pause, so that no claims were needed (confirmSession).
 func (o *ownerships) finish(epoch uint32) {
 	partial := o.partial
 	o.partial = nil
@@ -159,30 +160,30 @@ func (o *ownerships) hasRefused(key OwnershipKey, message entry.MessageID, arriv
 	return false
 }
 
-// reassigned handles MsgReassigned, a leader's refusal of a claim. The channel and its no-ack consumers lose the
-// messages, and OwnershipOf will make the connection drop their deliveries. REQUIRES: mu held.
-func (c *Client) reassigned(m *Message) {
-	claimEpoch := c.mu.epoch // the epoch in which the Client made its claims
-	claimsAnswered := c.mu.ownerships.known(claimEpoch)
-	if claimsAnswered && c.Pause.Epoch() != claimEpoch {
+// reassigned handles a leader's refusal of a claim. The channel and its no-ack consumers lose the
+// messages, and OwnershipOf will make the connection drop their deliveries.
+func (cs *clientSession) reassigned(m groupmsg.Reassigned) {
+	claimEpoch := cs.epoch // the epoch in which the Client made its claims
+	claimsAnswered := cs.ownerships.known(claimEpoch)
+	if claimsAnswered && cs.config.Pause.Epoch() != claimEpoch {
 		// The process was paused again. The method finish would discard this refusal, because claimEpoch is answered
 		// already. So repeat the claims: the leader then refuses again, in the new epoch.
-		c.resume()
+		cs.resume()
 		return
 	}
-	c.mu.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Ranges, claimEpoch)
-	c.mu.channels.remove(m.Channel, m.Queue, m.Ranges)
-	for _, id := range c.mu.consumers.keysOf(m.Channel) {
-		consumer := c.mu.consumers.all[id]
+	cs.ownerships.refuse(OwnershipKey{Channel: m.Channel, Queue: m.Queue}, m.Messages, claimEpoch)
+	cs.channels.remove(m.Channel, m.Queue, m.Messages)
+	for _, id := range cs.consumers.keysOf(m.Channel) {
+		consumer := cs.consumers.all[id]
 		if consumer.Queue != m.Queue || !consumer.NoAck {
 			continue
 		}
-		dropped := consumer.dropUnwritten(m.Ranges)
+		dropped := consumer.dropUnwritten(m.Messages)
 		// The connection drops these deliveries, and gives no credit for them. So give that credit here, or they
 		// would count against the consumer's limit of unwritten deliveries forever.
 		if credit := min(dropped, consumer.uncredited); credit > 0 {
 			consumer.uncredited -= credit
-			c.toLeader(NewCredit(consumer.ID, credit, nil))
+			cs.link.send(groupmsg.Credit{Consumer: consumer.ID, Deliveries: credit})
 		}
 	}
 }

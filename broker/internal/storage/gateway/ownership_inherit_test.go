@@ -8,13 +8,13 @@ import (
 
 func TestRefusedClaimsFollowAMovedQueue(t *testing.T) {
 	moved, other := OwnershipKey{Channel: 1, Queue: 7}, OwnershipKey{Channel: 1, Queue: 8}
-	from, to := new(Client), new(Client)
+	from, to := NewClient(Config{Group: 1}), NewClient(Config{Group: 2})
 	from.mu.ownerships.refuse(moved, []entry.Range{{First: 3, Last: 3}}, 1)
 	from.mu.ownerships.refuse(other, []entry.Range{{First: 3, Last: 3}}, 1)
 	from.mu.ownerships.finish(1)
 	to.mu.ownerships.finish(1)
 
-	from.passOn(moved.Queue, to, 1)
+	passOn(moved.Queue, from, to, 1)
 
 	if got := to.OwnershipOf(moved, 3, 0, 1); got != Reassigned {
 		t.Errorf("the refused message has the ownership %d, want Reassigned", got)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -152,8 +153,8 @@ func TestRecoveryWaitsForResubmissions(t *testing.T) {
 	srv := NewServer(l, entry.GroupID(1), func() []string { return []string{"b1", "b2"} })
 	srv.Suspect("b1")
 	srv.Lead()
-	for _, kind := range []Kind{MsgHello, MsgSubmit, MsgResumed} {
-		srv.Receive("b1", func(*Message) bool { return true }, &Message{Kind: kind, Term: 1, Session: 7, seq: 1})
+	for _, body := range []groupmsg.Body{groupmsg.Hello{Session: 7}, &groupmsg.Submit{Submission: raftgroup.Submission{Seq: 1}}, groupmsg.Resumed{}} {
+		srv.Receive("b1", func(groupmsg.Message) bool { return true }, groupmsg.Message{Term: 1, Body: body})
 	}
 	now = now.Add(2 * RecoveryTimeout)
 	if !srv.Recovering() {
@@ -173,22 +174,22 @@ func TestBacklogOverflowTellsClientToResume(t *testing.T) {
 	l.Submit(&raftgroup.Submission{}) // This keeps later submissions from completing.
 	srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
 	refused := 0
-	answer := func(m *Message) bool {
-		if m.Kind == MsgNotLeader {
+	answer := func(m groupmsg.Message) bool {
+		if _, isRefusal := m.Body.(groupmsg.NotLeader); isRefusal {
 			refused++
 		}
 		return true
 	}
-	for _, kind := range []Kind{MsgHello, MsgResumed} {
-		srv.Receive("b1", answer, &Message{Kind: kind, Term: 1, Session: 7, seq: 1})
+	for _, body := range []groupmsg.Body{groupmsg.Hello{Session: 7}, groupmsg.Resumed{}} {
+		srv.Receive("b1", answer, groupmsg.Message{Term: 1, Body: body})
 	}
 	for range maxBacklog {
-		srv.Receive("b1", answer, &Message{Kind: MsgCredit, Term: 1})
+		srv.Receive("b1", answer, groupmsg.Message{Term: 1, Body: groupmsg.Credit{}})
 	}
 	if refused > 0 {
 		t.Error("the Client was refused before its backlog was full")
 	}
-	srv.Receive("b1", answer, &Message{Kind: MsgCredit, Term: 1})
+	srv.Receive("b1", answer, groupmsg.Message{Term: 1, Body: groupmsg.Credit{}})
 	if refused != 1 {
 		t.Errorf("the Client was refused %d times, want once", refused)
 	}

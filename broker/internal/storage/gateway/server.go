@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
@@ -28,7 +29,7 @@ const (
 //
 //	step      cause                                             effect
 //	suspend   a message may be lost, or the broker is lost      nothing is sent to it; it keeps its messages
-//	resume    MsgHello with the same session id                 a new Session value takes over: see greeted
+//	resume    Hello with the same session id                 a new Session value takes over: see greeted
 //	dismiss   it stays suspended, or its broker has restarted   it ends, and its unacked messages are requeued
 //
 // Lead is called when this broker begins to serve as the leader, and Follow when that ends.
@@ -46,11 +47,17 @@ type Server struct {
 	early []earlyMessage
 }
 
+// origin is the Client that has sent a message.
+type origin struct {
+	broker string
+	send   sender
+	local  *Client // nil if the Client is on another broker; a local one gets its results by a direct call
+}
+
 // earlyMessage is a message that arrived after this broker was elected but before Lead was called.
 type earlyMessage struct {
-	from string
-	send func(*Message) bool
-	m    *Message
+	from origin
+	m    groupmsg.Message
 }
 
 // NewServer returns a Server that supports neither consumers nor other brokers. The method Handle
@@ -78,11 +85,12 @@ func (srv *Server) suspendTimeout() time.Duration { return cmp.Or(srv.grace, Sus
 // goroutine.
 func (srv *Server) OnLoop(f func()) bool { return srv.loop.Call(f) }
 
-// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts (NewCountNow) or for the
-// queues whose counts have changed (MsgChanges), an idle loop stays idle (quiescent), because monitoring sends such
+// OnLoopFor is like OnLoop, for a function f that handles m. If m only asks for counts (CountNow) or for the
+// queues whose counts have changed (AskChanges), an idle loop stays idle (quiescent), because monitoring sends such
 // a request every few seconds.
-func (srv *Server) OnLoopFor(m *Message, f func()) bool {
-	if m.IsCountNow() || m.Kind == MsgChanges {
+func (srv *Server) OnLoopFor(m groupmsg.Message, f func()) bool {
+	switch m.Body.(type) {
+	case groupmsg.CountNow, groupmsg.AskChanges:
 		return srv.loop.CallReadOnly(f)
 	}
 	return srv.loop.Call(f)
@@ -90,35 +98,40 @@ func (srv *Server) OnLoopFor(m *Message, f func()) bool {
 
 // Receive handles a message from a broker's Client. The callback sends a reply, and returns false if
 // the reply is lost. The callback must not block.
-func (srv *Server) Receive(from string, send func(*Message) bool, m *Message) {
+func (srv *Server) Receive(from string, send func(groupmsg.Message) bool, m groupmsg.Message) {
+	srv.receive(origin{broker: from, send: send}, m)
+}
+
+func (srv *Server) receive(from origin, m groupmsg.Message) {
 	// The term is 0 until this broker serves as the leader. Once elected, it first applies the entries of earlier
 	// terms.
 	term := srv.loop.Term()
 	isAboutToLead := term == 0 && srv.loop.Err() == nil && srv.loop.Elected()
 	if isAboutToLead && len(srv.early) < maxBacklog {
-		srv.early = append(srv.early, earlyMessage{from, send, m})
+		srv.early = append(srv.early, earlyMessage{from, m})
 		return
 	}
-	if m.Kind == MsgHello && term != 0 && m.Term == term {
-		srv.greeted(from, send, m)
+	hello, isHello := m.Body.(groupmsg.Hello)
+	if isHello && term != 0 && m.Term == term {
+		srv.greeted(from, hello)
 		return
 	}
-	if s := srv.find(from); s != nil && !s.isClosedOrSuspended() && m.Term == s.term {
+	if s := srv.find(from.broker); s != nil && !s.isClosedOrSuspended() && m.Term == s.term {
 		s.receive(m)
 		return
 	}
-	// No session can serve the message, so make the Client send a new MsgHello. Messages of other terms are ignored,
-	// except for a MsgHello, whose Client waits.
-	if m.Term == term || m.Kind == MsgHello {
-		send(NewNotLeader(srv.group, m.Term))
+	// No session can serve the message, so make the Client send a new Hello. Messages of other terms are ignored,
+	// except for a Hello, whose Client waits.
+	if m.Term == term || isHello {
+		from.send(groupmsg.Message{Group: srv.group, Term: m.Term, Body: groupmsg.NotLeader{}})
 	}
 }
 
-// greeted handles MsgHello by opening a session. A Client may already have a session, if a message
+// greeted handles Hello by opening a session. A Client may already have a session, if a message
 // was lost or answered late. In that case the new session resumes the old one.
-func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
-	s := &Session{server: srv, broker: from, id: m.Session, term: srv.loop.Term(), state: resuming, send: send, local: m.local}
-	switch earlier := srv.find(from); {
+func (srv *Server) greeted(from origin, hello groupmsg.Hello) {
+	s := &Session{server: srv, origin: from, id: hello.Session, term: srv.loop.Term(), state: resuming}
+	switch earlier := srv.find(from.broker); {
 	case earlier == nil:
 		srv.add(s)
 	case earlier.id != s.id: // The broker has restarted, so the earlier session's clients are gone.
@@ -129,7 +142,7 @@ func (srv *Server) greeted(from string, send func(*Message) bool, m *Message) {
 		srv.add(s)
 		srv.handler.BeginResume(s, earlier)
 	}
-	s.Send(NewHelloReply(m.greeting()))
+	s.Send(groupmsg.Accepted{Greeting: hello.Greeting})
 }
 
 // add adds a session. REQUIRES: its broker has no other.
@@ -172,14 +185,14 @@ func (srv *Server) Lead() {
 	early := srv.early
 	srv.early = nil
 	for _, e := range early {
-		srv.Receive(e.from, e.send, e.m)
+		srv.receive(e.from, e.m)
 	}
 }
 
 // Follow ends all sessions. Their Clients resume with the next leader.
 func (srv *Server) Follow() {
 	for _, s := range srv.sessions {
-		s.Send(NewNotLeader(srv.group, s.term))
+		s.Send(groupmsg.NotLeader{})
 		s.closed = true
 	}
 	srv.sessions = nil

@@ -3,12 +3,13 @@ package gateway
 import (
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
-// Session is the leader's state for one broker's Client. Each MsgHello creates a new Session value. If the Server
+// Session is the leader's state for one broker's Client. Each Hello creates a new Session value. If the Server
 // has an earlier one with the same ID, the new value takes over its consumers and unacked messages: the session
 // "resumes". The methods are called on the group's loop.
 //
@@ -18,11 +19,9 @@ import (
 // Each Session value, even the first one, begins with a report from its Client: see session_resume.go.
 type Session struct {
 	server *Server
-	broker string
-	id     entry.SessionID
-	term   uint64
-	send   func(*Message) bool
-	local  *Client // nil if the Client is on another broker
+	origin
+	id   entry.SessionID
+	term uint64
 
 	state sessionState
 	// suspendedUntil is the time at which a suspended session will be dismissed. It is zero if the
@@ -34,15 +33,15 @@ type Session struct {
 	// when this broker no longer leads.
 	closed bool
 
-	greeting uint64     // the number of the Client's MsgHello; repeated in the answer to MsgResumed
-	backlog  []*Message // messages received in the states "applying" and "contesting"
+	greeting uint64             // the number of the Client's Hello; repeated in the answer to Resumed
+	backlog  []groupmsg.Message // messages received in the states "applying" and "contesting"
 	// claims holds the Messages that must wait until the other sessions have resumed: see mustAwaitOthers. The first
 	// of them is a claim. All later Messages for the Handler are queued behind it, to keep their order.
-	claims []*Message
+	claims []groupmsg.Message
 	// refused holds the answers to refused claims. They are sent when the session is ready.
-	refused []*Message
-	results []Result // results to send at the end of this round
-	data    any      // belongs to the Handler: see SetData
+	refused []groupmsg.Reassigned
+	results groupmsg.Results // results to send at the end of this round
+	data    any              // belongs to the Handler: see SetData
 }
 
 // Broker returns the name of the broker that the session belongs to.
@@ -81,7 +80,7 @@ func (s *Session) isBusy() bool {
 }
 
 // remind asks the Client to resume, once its session has been suspended for remindAfter. A Client also resumes
-// unasked, when it learns of the broken lane. But its MsgHello may reach the loop before the call of
+// unasked, when it learns of the broken lane. But its Hello may reach the loop before the call of
 // Server.LaneBroken for the same break. That call then suspends the new session. Without a reminder, the Client
 // would wait for its results forever.
 func (s *Session) remind() {
@@ -93,13 +92,13 @@ func (s *Session) remind() {
 	if suspendedFor >= remindAfter {
 		s.reminded = true
 		// Bypass Session.Send, which sends nothing to a suspended session. One attempt is enough, because package
-		// lanes repeats a MsgNotLeader that it could not send.
-		s.send(NewNotLeader(s.server.group, s.term))
+		// lanes repeats a NotLeader that it could not send.
+		s.send(groupmsg.Message{Group: s.server.group, Term: s.term, Body: groupmsg.NotLeader{}})
 	}
 }
 
 // receive serves a message, or keeps it until the session is ready.
-func (s *Session) receive(m *Message) {
+func (s *Session) receive(m groupmsg.Message) {
 	switch {
 	case !s.isFinishingResume():
 		s.serve(m)
@@ -108,30 +107,30 @@ func (s *Session) receive(m *Message) {
 	default:
 		// The backlog is full, so the message is dropped. Tell the Client to resume. Without this answer, a Client
 		// that has nothing more to send would wait for SuspendTimeout.
-		s.Send(NewNotLeader(s.server.group, s.term))
+		s.Send(groupmsg.NotLeader{})
 		s.server.suspend(s)
 	}
 }
 
 // serve handles a message while the session is in the state "resuming" or "ready".
-func (s *Session) serve(m *Message) {
+func (s *Session) serve(m groupmsg.Message) {
 	srv := s.server
-	switch m.Kind {
-	case MsgSubmit:
+	switch body := m.Body.(type) {
+	case *groupmsg.Submit:
 		// The Handler first takes the settled messages from their channels. AwaitRequeued doesn't block: it pauses
 		// the consumers of a channel that requeues messages, until the requeue is applied.
-		srv.handler.NoteSettled(s, m)
-		s.submit(m)
-		srv.handler.AwaitRequeued(m)
-	case MsgResumed:
-		s.reportEnded(m)
-	case MsgTransfer:
+		srv.handler.NoteSettled(s, body)
+		s.submit(body)
+		srv.handler.AwaitRequeued(body)
+	case groupmsg.Resumed:
+		s.reportEnded(body)
+	case groupmsg.Transfer:
 		srv.loop.Flush() // Propose the lingering submissions, or their Clients must resend them to the next leader.
-		s.Reply(m, NewReply(srv.peers.Transfer(m.transferTo())))
-	case MsgHasMember:
-		s.AfterReadIndex(func() { s.Reply(m, NewHasMemberReply(srv.peers.HasMember(m.member()))) })
-	case MsgNeeded:
-		s.AfterReadIndex(func() { s.Reply(m, NewNeededReply(srv.peers.Needed())) })
+		s.Reply(m.Call, groupmsg.NewReply(srv.peers.Transfer(body.To)))
+	case groupmsg.HasMember:
+		s.AfterReadIndex(func() { s.Reply(m.Call, groupmsg.Membership{IsMember: srv.peers.HasMember(body.ID)}.Reply()) })
+	case groupmsg.AskNeeded:
+		s.AfterReadIndex(func() { s.Reply(m.Call, groupmsg.Needed{IDs: srv.peers.Needed()}.Reply()) })
 	default:
 		if s.mustAwaitOthers(m) {
 			s.claims = append(s.claims, m)
@@ -144,59 +143,46 @@ func (s *Session) serve(m *Message) {
 // Send sends a message to the Client. If the message is lost, the session is suspended, and nothing
 // more is sent until the Client has resumed. If sending continued, the Client could, for example,
 // give credit for later deliveries, and the leader would count that credit for the lost deliveries.
-func (s *Session) Send(m *Message) {
+func (s *Session) Send(b groupmsg.Body) { s.sendAs(0, b) }
+
+// Reply is like Send, for the answer to the call with the given number.
+func (s *Session) Reply(call uint64, reply *groupmsg.Reply) { s.sendAs(call, reply) }
+
+func (s *Session) sendAs(call uint64, b groupmsg.Body) {
 	if s.isClosedOrSuspended() {
 		return
 	}
-	m.Group, m.Term = s.server.group, s.term
-	if m.lacksBody() {
+	if groupmsg.LacksBody(b) {
 		// The Client's broker reads that body from its own replica, if it has one. It must apply the entry first.
 		s.server.peers.TellCommits(s.broker)
 	}
-	if !s.send(m) {
+	if !s.send(groupmsg.Message{Group: s.server.group, Term: s.term, Call: call, Body: b}) {
 		s.server.suspend(s)
 	}
-}
-
-// Reply answers a call.
-func (s *Session) Reply(call, reply *Message) {
-	reply.Call = call.Call
-	s.Send(reply)
 }
 
 // Deliver sends deliveries, and attaches the submission results that this round has collected so
 // far. These are mostly the results of the acks that made room for the deliveries.
 func (s *Session) Deliver(deliveries []queue.Delivery, bodies [][]byte) {
-	s.Send(NewDeliver(deliveries, bodies, s.results))
+	s.Send(groupmsg.Deliver{Deliveries: deliveries, Bodies: bodies, Results: s.results})
 	s.results = s.results[:0]
 }
 
 // sendResults sends the results that no delivery has carried in this round.
 func (s *Session) sendResults() {
 	if len(s.results) > 0 {
-		s.Send(NewResults(s.results...))
+		s.Send(s.results)
 		s.results = s.results[:0]
 	}
 }
 
 // submit hands a submission to the loop.
-//
-// If the submission's ack quorum is weak (smaller than a majority), the Client gets a first report before the
-// commit. That report lacks the ops' results, so it can't say that a queue is deleted or full. A submission that may
-// be refused therefore gets no such report, and its Client learns the results at the commit.
-func (s *Session) submit(m *Message) {
-	sub, weak := m.submission(s.id)
-	sub.Done = func(o raftgroup.Outcome) { s.report(sub.Seq, o) }
-	if weak && !s.server.handler.MayRefuse(m) {
-		sub.OnWeakQuorum = func() { s.report(sub.Seq, raftgroup.Outcome{}) }
-	}
-	// If round trips are slow, report this leader's fsyncs to the mirror on the Client's broker. The two are a majority
-	// of three voters, so after its own fsync that mirror knows that the entry is committed. The Client then confirms
-	// without waiting for the leader's result: see Client.AppliedAtMirror.
-	if s.local == nil && mayCompleteAtMirror(sub.Quorum, m.Settlements) && s.server.loop.HasDistantMirrors() {
-		s.server.peers.ShareSyncs(s.broker)
-	}
-	s.server.loop.Submit(sub)
+func (s *Session) submit(m *groupmsg.Submit) {
+	m.Session = s.id
+	m.KeepOps = true // A local Client still needs them, to resubmit them to the next leader.
+	m.Done = func(o raftgroup.Outcome) { s.report(m.Seq, o) }
+	s.offerShortcuts(m)
+	s.server.loop.Submit(&m.Submission)
 }
 
 // report passes a submission's outcome to the Client. A local Client gets it at once. A remote Client
@@ -206,9 +192,9 @@ func (s *Session) report(seq uint64, o raftgroup.Outcome) {
 	switch {
 	case o.Err == raftgroup.ErrNotLeader: // The Client sends the submission again to the next leader.
 	case s.local != nil:
-		s.local.completed(s.term, seq, o)
+		s.local.confirm(report{term: s.term, seq: seq, outcome: o})
 	default:
-		s.results = append(s.results, newResult(seq, o))
+		s.results = append(s.results, groupmsg.Result{Seq: seq, Outcome: o.Clone()})
 	}
 }
 

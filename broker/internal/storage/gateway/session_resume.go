@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -11,10 +12,10 @@ import (
 type sessionState uint8
 
 const (
-	// resuming begins with MsgHello. The Client reports its consumers and unacked messages, and resubmits its pending
+	// resuming begins with Hello. The Client reports its consumers and unacked messages, and resubmits its pending
 	// submissions. Each message is served at once, unless it is a claim that must wait: see mustAwaitOthers.
 	resuming sessionState = iota
-	// applying begins with MsgResumed, which ends the report. It lasts until the resubmissions are applied.
+	// applying begins with Resumed, which ends the report. It lasts until the resubmissions are applied.
 	applying
 	// contesting is skipped unless claims wait. It lasts until all other awaited sessions are ready or contesting too.
 	contesting
@@ -25,10 +26,10 @@ const (
 // isFinishingResume reports whether the Client's report is complete, but the session is not ready yet.
 func (s *Session) isFinishingResume() bool { return s.state == applying || s.state == contesting }
 
-// reportEnded handles MsgResumed.
-func (s *Session) reportEnded(m *Message) {
-	s.state, s.greeting = applying, m.greeting()
-	if m.paused() {
+// reportEnded handles Resumed.
+func (s *Session) reportEnded(m groupmsg.Resumed) {
+	s.state, s.greeting = applying, m.Greeting
+	if m.WasPaused {
 		// The Client's process was paused, and the Client asks which messages its channels still own.
 		// Only the current leader can answer, so commit a submission without ops to prove leadership.
 		s.server.loop.SubmitInternal(&raftgroup.Submission{Ops: raftgroup.TakeOps()})
@@ -67,21 +68,21 @@ func (s *Session) serveClaims() {
 	s.claims = nil
 }
 
-// answerReport sends the refusals of claims, and then MsgResumed. So when the Client gets MsgResumed, it knows which
+// answerReport sends the refusals of claims, and then Resumed. So when the Client gets Resumed, it knows which
 // messages its channels still own.
 func (s *Session) answerReport() {
 	for _, m := range s.refused {
 		s.Send(m)
 	}
 	s.refused = nil
-	s.Send(NewResumed(s.greeting, false))
+	s.Send(groupmsg.Resumed{Greeting: s.greeting})
 }
 
 func (s *Session) serveBacklog() {
 	backlog := s.backlog
 	s.backlog = nil
 	for _, m := range backlog {
-		s.server.Receive(s.broker, s.send, m)
+		s.server.receive(s.origin, m)
 	}
 }
 
@@ -94,22 +95,23 @@ func (s *Session) serveBacklog() {
 //  3. A new leader is elected, and b1 wakes up. Both brokers report message 5.
 //
 // b1 must not get the message back, even if its report comes first. So its claim waits until b2 has reported the
-// message, or has resubmitted an ack for it. The claim is then refused. The MsgAttach of each of b1's old consumers
+// message, or has resubmitted an ack for it. The claim is then refused. The Attach of each of b1's old consumers
 // waits too, because another consumer may have had exclusive use of its queue since.
-func (s *Session) mustAwaitOthers(m *Message) bool {
+func (s *Session) mustAwaitOthers(m groupmsg.Message) bool {
 	if s.state == ready {
 		return false
 	}
 	if len(s.claims) > 0 {
 		return true // An earlier message waits, and m must not overtake it.
 	}
-	reportsOldConsumer := m.Kind == MsgAttach && m.Call == 0
-	isClaim := len(m.Ranges) > 0 || reportsOldConsumer
+	_, isAttach := m.Body.(groupmsg.Attach)
+	reportsOldConsumer := isAttach && m.Call == 0
+	isClaim := len(groupmsg.SubjectOf(m.Body).Messages) > 0 || reportsOldConsumer
 	return isClaim && s.server.handler.MayBeReassigned(s.id)
 }
 
 // RefuseClaim notes that the session claimed messages for a channel, but the channel no longer owns
 // them. The Client is told when the session is ready.
 func (s *Session) RefuseClaim(channel queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
-	s.refused = append(s.refused, NewReassigned(channel, q, ranges))
+	s.refused = append(s.refused, groupmsg.Reassigned{Channel: channel, Queue: q, Messages: ranges})
 }

@@ -18,7 +18,7 @@ type queuesHandler struct {
 	exist bool
 }
 
-func (h queuesHandler) MayRefuse(*Message) bool { return !h.exist }
+func (h queuesHandler) MayRefuse([]byte) bool { return !h.exist }
 
 func TestAWeakQuorumConfirmsNothingForADeletedQueue(t *testing.T) {
 	for _, exists := range []bool{true, false} {
@@ -28,7 +28,7 @@ func TestAWeakQuorumConfirmsNothingForADeletedQueue(t *testing.T) {
 		srv.Handle(queuesHandler{exist: exists})
 		l.Round()
 		s := &Session{server: srv, id: 1}
-		s.submit(NewSubmit(&Submission{seq: 1, Quorum: replicate.QuorumLeader, weak: true}))
+		s.submit((&Submission{seq: 1, Quorum: replicate.QuorumLeader, weak: true}).message(nil))
 		l.Round()
 		if confirmed := len(s.results) > 0; confirmed != exists {
 			t.Errorf("BROKEN PROMISE: the queue exists: %t; confirmed before the commit: %t", exists, confirmed)

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
-	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -20,7 +20,7 @@ type Submission struct {
 	// Settlements lists the messages that Ops settle or requeue. Settlements and Ops are sent in one
 	// Message. If they were sent separately, a crash of this broker in between could leave an unacked
 	// message that belongs to no channel.
-	Settlements []Settlement
+	Settlements []groupmsg.Settlement
 	// Quorum is how many copies a confirm needs.
 	Quorum replicate.Quorum
 	// Done, if set, is called once: when the quorum is reached, or when the ops are refused. It runs on
@@ -55,47 +55,23 @@ type Submission struct {
 	since       time.Time // when Submit was called
 }
 
-// Settlement says that a channel has acked, rejected or requeued messages.
-type Settlement struct {
-	Channel  queue.ChannelID
-	Queue    entry.QueueID
-	Ranges   []entry.Range
-	Requeued bool // the messages will be delivered again
-	// NotByAck is set if no client acked the messages: they were delivered with no-ack, or rejected.
-	NotByAck bool
-	// Rejected is set, together with NotByAck, if the messages were rejected. Release 0.3.0 neither sends nor reads
-	// the flag.
-	Rejected bool
-	// Dependent is set for a transaction's acks that count only if its publishes are stored (the op
-	// queue.SettleIfStored). The group skips such acks if an earlier op of the submission has failed. Other settled
-	// messages leave their channel at once, but these stay with it, at the Client and at the leader, until the op has
-	// removed them.
-	Dependent bool
-}
-
 // Sequence returns the number that Submit has given the submission within its session.
 func (s *Submission) Sequence() uint64 { return s.seq }
 
-// isWeak reports whether an ack quorum needs fewer replicas than a commit does. With five voters, a commit needs three,
-// so QuorumLeader and the quorum 2 are weak.
-func isWeak(quorum replicate.Quorum, voters int) bool {
-	if quorum == replicate.QuorumLeader {
-		return voters > 1
-	}
-	isNumberOfReplicas := quorum > 1
-	return isNumberOfReplicas && int(quorum) <= voters/2
-}
-
 // message returns the message that sends a submission now. A transaction, a slow upload or an election may have held
 // the submission up, so the remaining delay of each delayed publish is computed again. REQUIRES: Client.mu held.
-func (s *Submission) message(clock *clustertime.Clock) *Message {
+func (s *Submission) message(clock *clustertime.Clock) *groupmsg.Submit {
 	if s.Delays {
 		if s.resubmitted {
 			s.Ops = slices.Clone(s.Ops) // A former leader on this broker may still read them.
 		}
 		queue.RenewDelays(s.Ops, clock.Date())
 	}
-	return NewSubmit(s)
+	return &groupmsg.Submit{
+		Submission:  raftgroup.Submission{Seq: s.seq, Ops: s.Ops, Quorum: s.Quorum, MayLinger: s.MayLinger, MayWait: s.MayWait, Early: s.Early},
+		Settlements: s.Settlements,
+		IsWeak:      s.weak,
+	}
 }
 
 func (s *Submission) callDone(o raftgroup.Outcome) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -21,8 +22,7 @@ import (
 // A later leader needs the vote of one of the two, and a voter stores the later term before it votes. So no later leader
 // existed when the question was asked. No clock decides that, and the question may be delayed or repeated.
 //
-// The gateway's own term would not do, because it rises only once the next leader is known. Release 0.6.0 neither sends
-// nor reads the report, so its questions and its answers wait for a ReadIndex round.
+// The gateway's own term would not do, because it rises only once the next leader is known.
 
 // StoredTerms is the log of a broker's replicas. It must show a term before the replica sends a vote in that term, and
 // be safe from any goroutine.
@@ -45,17 +45,14 @@ type witnessReplica struct {
 // the log keeps its term.
 func (w *Witness) SetReplica(id uint64, log StoredTerms) { w.replica.Store(&witnessReplica{id, log}) }
 
-// sign puts the report into a question for a group: the term into Message.seq, and the raft id into Message.code. It
-// removes the report for another group, which the question has if it follows a queue. Other calls stay unchanged.
-func (w *Witness) sign(m *Message, g entry.GroupID, isLeaderHere bool) {
-	if m.Kind != MsgCount && m.Kind != MsgGet && m.Kind != MsgReadIndex {
-		return
+// report returns what a request to a group carries. That is nothing unless the request is a question.
+func (w *Witness) report(request groupmsg.Body, g entry.GroupID, isLeaderHere bool) groupmsg.Witness {
+	r := w.replica.Load()
+	if r == nil || isLeaderHere || !groupmsg.TakesWitness(request) {
+		return groupmsg.Witness{}
 	}
-	m.seq, m.code = 0, 0
-	if r := w.replica.Load(); r != nil && !isLeaderHere {
-		stored, _ := r.log.HardState(g)
-		m.seq, m.code = stored.Term, r.id
-	}
+	stored, _ := r.log.HardState(g)
+	return groupmsg.Witness{Term: stored.Term, Voter: r.id}
 }
 
 // Leader is the raft member that gets a question. *replicate.Node implements it.
@@ -67,8 +64,8 @@ type Leader interface {
 // IsWitnessed reports whether the leader and the question's witness prove that no later leader existed when the question
 // was asked. The leader then needs no ReadIndex round, but may still have to wait for its earlier submissions. Call it
 // on the group's loop.
-func (m *Message) IsWitnessed(by Leader) bool {
-	term, witness := m.seq, m.code
+func IsWitnessed(w groupmsg.Witness, by Leader) bool {
+	term, witness := w.Term, w.Voter
 	if term == 0 {
 		return false
 	}

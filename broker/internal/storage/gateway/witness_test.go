@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -30,17 +32,17 @@ func newPlayedLeader() *playedLeader {
 	}
 }
 
-// sentQuestion returns a question as it reaches the leader of group 1, whose gateway knows the term 5.
-func sentQuestion(t *testing.T, question *Message, prepare func(*Witness)) (sent *Message) {
-	c := NewClient(Config{Group: 1, Session: 7, Voters: 3, Self: "b2", Remote: link(func(m *Message) bool {
-		var err error
-		sent, err = ParseMessage(m.Append(nil))
+// sentWitness returns the witness of a question as it reaches the leader of group 1, whose gateway knows the term 5.
+func sentWitness(t *testing.T, question groupmsg.Body, prepare func(*Witness)) (sent groupmsg.Witness) {
+	c := NewClient(Config{Group: 1, Session: 7, Voters: 3, Self: "b2", Remote: link(func(m groupmsg.Message) bool {
+		parsed, err := groupmsg.Parse(m.Append(nil))
 		testsupport.Must(t, err)
+		sent = parsed.Witness
 		return true
 	})})
 	prepare(&c.Witness)
 	c.SetLeader("b1", 5)
-	c.Call(question, func(*Message) {})
+	c.Call(question, func(*groupmsg.Reply) {})
 	return sent
 }
 
@@ -60,9 +62,9 @@ func TestAQuestionIsWitnessedOnlyByAnotherVoterInTheLeadersTerm(t *testing.T) {
 		"a learner or a removed member":          {asVoter(4, 5), false},
 		"a broker without a replica":             {func(*Witness) {}, false},
 	} {
-		for _, question := range []*Message{NewCountAs(3, Forecast), NewGet(1, 3, false), NewReadIndex()} {
-			if got := sentQuestion(t, question, row.witness).IsWitnessed(newPlayedLeader()); got != row.want {
-				t.Errorf("BROKEN PROMISE: %s is a witness of kind %d: %t, want %t", name, question.Kind, got, row.want)
+		for _, question := range []groupmsg.Body{groupmsg.Count{Queue: 3, Reading: groupmsg.Forecast}, groupmsg.Get{Channel: 1, Queue: 3}, groupmsg.ReadIndex{}} {
+			if got := IsWitnessed(sentWitness(t, question, row.witness), newPlayedLeader()); got != row.want {
+				t.Errorf("BROKEN PROMISE: %s is a witness of a %T: %t, want %t", name, question, got, row.want)
 			}
 		}
 	}
@@ -79,7 +81,7 @@ func TestAWitnessCountsOnlyIfItIsAMajorityWithTheLeader(t *testing.T) {
 	} {
 		leader := newPlayedLeader()
 		change(leader)
-		if sentQuestion(t, NewReadIndex(), asVoter(2, 5)).IsWitnessed(leader) {
+		if IsWitnessed(sentWitness(t, groupmsg.ReadIndex{}, asVoter(2, 5)), leader) {
 			t.Errorf("BROKEN PROMISE: a leader that %s relies on a witness", name)
 		}
 	}
@@ -87,8 +89,17 @@ func TestAWitnessCountsOnlyIfItIsAMajorityWithTheLeader(t *testing.T) {
 
 // The terms of two groups are often equal, and prove nothing about each other.
 func TestAQuestionLosesItsWitnessInAnotherGroup(t *testing.T) {
-	followed := sentQuestion(t, NewCountAs(3, Forecast), asVoter(2, 5))
-	if sentQuestion(t, followed, func(*Witness) {}).IsWitnessed(newPlayedLeader()) {
-		t.Error("BROKEN PROMISE: a question has kept the witness of its former group")
+	u := newMovingBroker(t)
+	var sent []groupmsg.Witness
+	record := link(func(m groupmsg.Message) bool {
+		sent = append(sent, m.Witness)
+		return true
+	})
+	u.a.Remote, u.b.Remote = record, record
+	u.a.Witness.SetReplica(2, storedTerms{1: 5})
+	u.a.Call(groupmsg.Count{Queue: moving}, func(*groupmsg.Reply) {})
+	u.release(u.a, u.b)
+	if want := []groupmsg.Witness{{Term: 5, Voter: 2}, {}}; !slices.Equal(sent, want) {
+		t.Errorf("BROKEN PROMISE: the two groups have got the witnesses %v, want %v", sent, want)
 	}
 }

@@ -1,7 +1,7 @@
 package queuegroup
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
@@ -32,9 +32,9 @@ type attachments struct {
 	claims     *claims
 }
 
-// attachOrResume attaches the consumer of a MsgAttach. If the session is resuming, and this leader knew the consumer's
+// attachOrResume attaches the consumer of an Attach. If the session is resuming, and this leader knew the consumer's
 // channel before, the leader may still have a record of the consumer.
-func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) error {
+func (a *attachments) attachOrResume(s *sessionChannels, m groupmsg.Attach) error {
 	report := s.resuming[m.Consumer.Channel]
 	if report == nil {
 		return a.attach(s, m, idset.Set{})
@@ -47,15 +47,15 @@ func (a *attachments) attachOrResume(s *sessionChannels, m *gateway.Message) err
 		return a.replaceDetached(c, s, m)
 	default: // The record stays, and takes over the gateway's report of the deliveries.
 		a.autoDelete.noteConsumer(c)
-		a.replica.Dispatcher.Reattach(c.ID, uint32(m.Uncredited()))
-		a.claims.restoreUnacked(s, c.ID, c.Channel, c.Queue, m.Ranges)
+		a.replica.Dispatcher.Reattach(c.ID, uint32(m.Uncredited))
+		a.claims.restoreUnacked(s, c.ID, c.Channel, c.Queue, m.Held)
 		return nil
 	}
 }
 
 // replaceDetached attaches a consumer that the leader has detached, although its gateway has not learned that. If the
 // gateway had asked for the detach, it repeats that request later.
-func (a *attachments) replaceDetached(old *consumer, s *sessionChannels, m *gateway.Message) error {
+func (a *attachments) replaceDetached(old *consumer, s *sessionChannels, m groupmsg.Attach) error {
 	a.consumers.remove(old)
 	err := a.attach(s, m, old.unwritten)
 	if err != nil {
@@ -64,11 +64,11 @@ func (a *attachments) replaceDetached(old *consumer, s *sessionChannels, m *gate
 	return err
 }
 
-// attach adds the consumer of a MsgAttach to the dispatcher and to the index. If the consumer has got deliveries before
+// attach adds the consumer of an Attach to the dispatcher and to the index. If the consumer has got deliveries before
 // its session resumed, m lists the messages that it holds. The set "unwritten" comes from this leader's earlier record
 // of the consumer, if there was one.
-func (a *attachments) attach(s *sessionChannels, m *gateway.Message, unwritten idset.Set) error {
-	spec, held := m.Consumer, m.Ranges
+func (a *attachments) attach(s *sessionChannels, m groupmsg.Attach, unwritten idset.Set) error {
+	spec, held := m.Consumer, m.Held
 	if a.ttl.isDeleting(spec.Queue) {
 		return queue.ErrNoQueue
 	}
@@ -88,7 +88,7 @@ func (a *attachments) attach(s *sessionChannels, m *gateway.Message, unwritten i
 	a.consumers.add(c)
 	a.autoDelete.noteConsumer(c)
 	// The deliveries that the gateway has yet to write limit how many more the consumer gets.
-	a.replica.Dispatcher.Reattach(c.ID, uint32(m.Uncredited()))
+	a.replica.Dispatcher.Reattach(c.ID, uint32(m.Uncredited))
 	// A session that is still resuming gets no deliveries until FinishResume.
 	if !s.gateway.Ready() {
 		a.replica.Dispatcher.Suspend(c.Channel)
@@ -108,21 +108,21 @@ func (a *attachments) attach(s *sessionChannels, m *gateway.Message, unwritten i
 	return nil
 }
 
-// credit records that deliveries were written to a consumer's socket. For a no-ack consumer, m.Ranges
+// credit records that deliveries were written to a consumer's socket. For a no-ack consumer, m.Written
 // lists the written messages, and the consumer's gateway settles them.
-func (a *attachments) credit(m *gateway.Message) {
-	a.replica.Dispatcher.Credit(m.Consumer.ID, uint32(m.Credit()))
-	c := a.consumers.byID[m.Consumer.ID]
+func (a *attachments) credit(m groupmsg.Credit) {
+	a.replica.Dispatcher.Credit(m.Consumer, uint32(m.Deliveries))
+	c := a.consumers.byID[m.Consumer]
 	if c == nil {
 		return
 	}
 	// A stream's consumer reads from its own broker, so the leader learns of its deliveries and acks only here.
 	if c.ofStream {
-		c.traffic.Delivered += uint64(m.Credit())
-		c.traffic.Acked += m.StreamAcks()
+		c.traffic.Delivered += uint64(m.Deliveries)
+		c.traffic.Acked += m.StreamAcks
 	}
 	if c.NoAck {
-		c.unwritten.RemoveAll(m.Ranges)
+		c.unwritten.RemoveAll(m.Written)
 		a.consumers.forget(c) // This removes the record only if the consumer is detached, and all is written now.
 	}
 }
@@ -154,6 +154,6 @@ func (a *attachments) cancel(spec queue.Consumer, hasMoved bool) {
 	}
 	a.consumers.remove(c)
 	if !hasMoved {
-		c.session.gateway.Send(gateway.NewCancelled(c.ID))
+		c.session.gateway.Send(groupmsg.Cancelled{Consumer: c.ID})
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -55,9 +55,9 @@ const (
 	notByClient                // its broker has closed the connection, its queue is relocated, or the cause is unknown
 )
 
-// partingOf says how a MsgClose ends its channel's consumers.
-func partingOf(m *gateway.Message) parting {
-	if m.IsSentAway() {
+// partingOf says how a Close ends its channel's consumers.
+func partingOf(m groupmsg.Close) parting {
+	if m.IsSentAway {
 		return notByClient
 	}
 	return byClient
@@ -193,7 +193,7 @@ func (a *autoDelete) deleteUnconsumed() {
 		info, _ := a.replica.State.Queue(q.id)
 		var fence topology.Fence
 		a.replica.Topology.View(func(s *topology.State) { fence = s.RepairFence() })
-		a.deletions.proposeDeletion(q.id, false, func(*gateway.Message) { a.unregister(q, &info, fence) })
+		a.deletions.proposeDeletion(q.id, false, func(*groupmsg.Reply) { a.unregister(q, &info, fence) })
 	}
 }
 

@@ -47,7 +47,7 @@ func TestOnlySmallBodiesAreInlinedForMirrors(t *testing.T) {
 			if ref.Index == 0 {
 				t.Fatal("nothing was delivered, want one delivery")
 			}
-			if body, along := b1.TakeBody(ref); along != c.along || (along && len(body) != int(ref.Size)) {
+			if body, along := b1.Inline.Take(ref); along != c.along || (along && len(body) != int(ref.Size)) {
 				t.Errorf("the delivery carried %d bytes of body; body included = %v, want %v", len(body), along, c.along)
 			}
 			if mirrors.told != c.tells {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -13,7 +14,7 @@ import (
 )
 
 // capture calls capture.Set.Open, and runs the group's rounds until that call returns.
-func (u *leaderUnderTest) capture(part gateway.BacklogPart) (c *capture.Capture, err error) {
+func (u *leaderUnderTest) capture(part groupmsg.BacklogPart) (c *capture.Capture, err error) {
 	u.t.Helper()
 	done := make(chan struct{})
 	go func() {
@@ -46,12 +47,12 @@ func TestCaptureKeepsConsumedMessagesReadable(t *testing.T) {
 	for i := range messages {
 		publish(i)
 	}
-	var all gateway.BacklogPart
+	var all groupmsg.BacklogPart
 	c, err := u.capture(all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaving, err := u.capture(gateway.BacklogPart{OnlyLeaving: true})
+	leaving, err := u.capture(groupmsg.BacklogPart{OnlyLeaving: true})
 	if err != nil || leaving.Messages() != 0 {
 		t.Fatalf("the capture of no leaving queues failed or is not empty (error: %v)", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/brokertest/oldmove"
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -24,15 +24,15 @@ func (p *peerUnderTest) expectDeletion(c conditions, want error) {
 func TestASealedQueueRefusesEachCondition(t *testing.T) {
 	_, b1, _ := newLeaderWithTwoPeers(t)
 	b1.submit(oldmove.AppendSeal(nil, linkQueue, 5))
-	b1.expectDeletion(conditions{ifUnused: true}, gateway.ErrInUse)
-	b1.expectDeletion(conditions{ifEmpty: true}, gateway.ErrNotEmpty)
+	b1.expectDeletion(conditions{ifUnused: true}, groupmsg.ErrInUse)
+	b1.expectDeletion(conditions{ifEmpty: true}, groupmsg.ErrNotEmpty)
 	b1.submit(queue.AppendUnseal(nil, linkQueue, 6))
 	b1.expectDeletion(conditions{ifUnused: true, ifEmpty: true}, nil)
 }
 
 // A broker of release 0.7.0 may report a no-ack message as written only after its client has asked for the deletion.
 func TestUnackedMessagesForbidADeletionOnceAllBrokersAreUpgraded(t *testing.T) {
-	for level, want := range map[uint64]error{topology.UnackedLevel - 1: nil, topology.UnackedLevel: gateway.ErrNotEmpty} {
+	for level, want := range map[uint64]error{topology.UnackedLevel - 1: nil, topology.UnackedLevel: groupmsg.ErrNotEmpty} {
 		u, b1, b2 := newLeaderWithTwoPeers(t)
 		u.raiseFormatLevel(level)
 		u.publish(1)
@@ -52,7 +52,7 @@ func TestIfUnusedCountsOnTheConsumerOfAnAbsentBroker(t *testing.T) {
 			u.run()
 			lose(u, b1, b2)
 			u.expectAfter(absenceGrace-time.Second, true)
-			b1.expectDeletion(conditions{ifUnused: true}, gateway.ErrInUse)
+			b1.expectDeletion(conditions{ifUnused: true}, groupmsg.ErrInUse)
 			u.expectAfter(time.Second, true)
 			b1.expectDeletion(conditions{ifUnused: true}, nil)
 		})

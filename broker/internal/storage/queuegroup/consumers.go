@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -47,15 +48,15 @@ func channelsOf(from *gateway.Session) *sessionChannels {
 type consumer struct {
 	queue.Consumer
 	session *sessionChannels
-	traffic *gateway.QueueTraffic
+	traffic *groupmsg.QueueTraffic
 	// unwritten holds no-ack deliveries that are not yet written to the client's socket. The gateway
 	// settles them after the write. Messages that are never written are requeued.
 	unwritten idset.Set
 	// A detached consumer gets no deliveries. Its record is kept while some of its messages are not yet written to the
 	// socket.
 	detached bool
-	ofStream bool          // it reads a stream, so its own broker delivers: see streams.go
-	turn     *gateway.Turn // nil unless it competes to be a stream's single active consumer
+	ofStream bool           // it reads a stream, so its own broker delivers: see streams.go
+	turn     *groupmsg.Turn // nil unless it competes to be a stream's single active consumer
 	// Each turn has a number, its epoch. The leader first commits the epoch, and then tells the consumer to start.
 	// The field granted holds the epoch between those two steps, and is 0 otherwise: see turns.go.
 	granted uint64

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -22,9 +22,9 @@ type Counts struct {
 
 // Count returns the counts of a queue. A mirror doesn't know which messages are unacked, so it
 // counts all as ready. Call it on the loop's goroutine.
-func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
+func (cs *Counts) Count(q entry.QueueID) groupmsg.QueueCounts {
 	info, _ := cs.replica.State.Queue(q)
-	c := gateway.QueueCounts{Ready: info.Messages, Bytes: info.Bytes, Published: info.Published(), Number: info.Number, Oldest: cs.replica.State.Oldest(q)}
+	c := groupmsg.QueueCounts{Ready: info.Messages, Bytes: info.Bytes, Published: info.Published(), Number: info.Number, Oldest: cs.replica.State.Oldest(q)}
 	c.Delayed, c.GetsDeadLetters = info.Delayed, info.GetsDeadLetters
 	c.Bytes += info.DelayedBytes
 	use := cs.replica.State.MemoryUse(cs.replica.Dispatcher, q)
@@ -57,7 +57,7 @@ func (cs *Counts) Count(q entry.QueueID) gateway.QueueCounts {
 
 // CountSinceLead is like Count, but its totals, such as publishes and deliveries, cover only the time since this broker
 // began to lead the queue. Count's totals include those of former leaders.
-func (cs *Counts) CountSinceLead(q entry.QueueID) gateway.QueueCounts {
+func (cs *Counts) CountSinceLead(q entry.QueueID) groupmsg.QueueCounts {
 	c := cs.Count(q)
 	cs.recorder.SubtractInherited(q, &c)
 	return c

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -37,40 +38,38 @@ type Deletions struct {
 	pending map[entry.QueueID][]func()
 }
 
-// deleteQueue serves MsgDelete. It proposes to delete a queue, or replies with the reason for a refusal.
-func (d *Deletions) deleteQueue(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+// deleteQueue serves Delete. It proposes to delete a queue, or replies with the reason for a refusal.
+func (d *Deletions) deleteQueue(from *gateway.Session, m groupmsg.Delete, reply func(*groupmsg.Reply)) {
 	d.onceCertain(from, m.Queue, func() {
 		d.deliveries.removeDeadNow() // A publish or a requeue of this round may have made messages die.
 		if err := d.refusalOf(m); err != nil {
-			reply(gateway.NewReply(err))
+			reply(groupmsg.NewReply(err))
 			return
 		}
-		_, ifEmpty, _ := m.Delete()
-		d.proposeDeletion(m.Queue, ifEmpty, reply)
+		d.proposeDeletion(m.Queue, m.IfEmpty, reply)
 	})
 }
 
-// refusalOf returns the reason to refuse a MsgDelete, or nil.
-func (d *Deletions) refusalOf(m *gateway.Message) error {
+// refusalOf returns the reason to refuse a Delete, or nil.
+func (d *Deletions) refusalOf(m groupmsg.Delete) error {
 	q := m.Queue
-	ifUnused, ifEmpty, deadLettered := m.Delete()
 	_, there := d.replica.State.Queue(q)
 	sealed := d.replica.IsSealed(q)
 	// These are the two cases at the top of this file, in which the leader can't see all consumers.
 	mayBeUsed := sealed || (there && d.absence.missesConsumer(q))
 	switch {
-	case ifEmpty && (d.hasMessages(q) || sealed):
-		return gateway.ErrNotEmpty
-	case ifUnused && (d.replica.Dispatcher.Consumers(q) > 0 || mayBeUsed):
-		return gateway.ErrInUse
-	case !deadLettered && d.deaths.HasJobs(q):
+	case m.IfEmpty && (d.hasMessages(q) || sealed):
+		return groupmsg.ErrNotEmpty
+	case m.IfUnused && (d.replica.Dispatcher.Consumers(q) > 0 || mayBeUsed):
+		return groupmsg.ErrInUse
+	case !m.DeadLettered && d.deaths.HasJobs(q):
 		// The deletion would lose the messages that are being dead-lettered. The gateway waits for them, and asks
-		// again with deadLettered set: see gateway.Requests.Delete.
-		return gateway.ErrDeadLettering
-	case ifEmpty && d.deaths.MayKeep(q):
+		// again with DeadLettered set: see gateway.Requests.Delete.
+		return groupmsg.ErrDeadLettering
+	case m.IfEmpty && d.deaths.MayKeep(q):
 		// A dead message stays in this queue until its target accepts it. Such a message counts as leaving, but
 		// the deletion would lose it.
-		return gateway.ErrNotEmpty
+		return groupmsg.ErrNotEmpty
 	}
 	return nil
 }
@@ -98,21 +97,21 @@ func (d *Deletions) dispensable(q entry.QueueID) []entry.Range {
 //
 // For example, the queue has 5 ready and 2 unacked messages now, and 3 publishes precede the op in the log. N is then
 // 10, and the reply is 8. With ifEmpty, a single such publish makes the op fail.
-func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*gateway.Message)) {
+func (d *Deletions) proposeDeletion(q entry.QueueID, ifEmpty bool, reply func(*groupmsg.Reply)) {
 	ready, unacked := d.replica.Dispatcher.Ready(q), d.replica.Dispatcher.Unacked(q)
 	answer := func(o raftgroup.Outcome) {
 		if !isCommitted(o) {
 			return // The next leader may commit the deletion, and the gateway asks that leader.
 		}
 		if _, survived := d.replica.State.Queue(q); ifEmpty && survived {
-			reply(gateway.NewReply(gateway.ErrNotEmpty))
+			reply(groupmsg.NewReply(groupmsg.ErrNotEmpty))
 			return
 		}
 		if len(o.Ops) > 0 && o.Ops[0].N > ready+unacked { // Publishes were committed just before the deletion.
 			ready = o.Ops[0].N - unacked
 		}
 		d.metadata.Deleted(q)
-		reply(gateway.NewRemovedReply(ready))
+		reply(groupmsg.Removed{Messages: ready}.Reply())
 	}
 	s := &raftgroup.Submission{Done: answer, OnApplied: []func(){func() { d.endPending(q) }}}
 	if ifEmpty {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -18,7 +19,8 @@ type conditions struct{ ifUnused, ifEmpty, deadLettered bool }
 // asksToDelete requests the queue's deletion, and returns the list that collects the replies.
 func (p *peerUnderTest) asksToDelete(c conditions) *[]error {
 	answers := new([]error)
-	p.Client.Call(gateway.NewDelete(linkQueue, c.ifUnused, c.ifEmpty, c.deadLettered), func(m *gateway.Message) { *answers = append(*answers, m.Err()) })
+	request := groupmsg.Delete{Queue: linkQueue, IfUnused: c.ifUnused, IfEmpty: c.ifEmpty, DeadLettered: c.deadLettered}
+	p.Client.Call(request, func(m *groupmsg.Reply) { *answers = append(*answers, m.Err()) })
 	return answers
 }
 
@@ -33,7 +35,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 	}{
 		{"an unused queue is deleted", conditions{ifUnused: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
 		{"an empty queue is deleted", conditions{ifEmpty: true}, func(*leaderUnderTest) {}, queue.ErrNoQueue, nil},
-		{"a publish is in flight", conditions{ifUnused: true, ifEmpty: true}, func(u *leaderUnderTest) { u.publish(1) }, nil, gateway.ErrNotEmpty},
+		{"a publish is in flight", conditions{ifUnused: true, ifEmpty: true}, func(u *leaderUnderTest) { u.publish(1) }, nil, groupmsg.ErrNotEmpty},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			u, b1, b2 := newLeaderWithTwoPeers(t)
@@ -61,7 +63,7 @@ func TestConsumersWaitForADeletion(t *testing.T) {
 			}
 			var want error
 			if c.consumed == nil {
-				want = gateway.ErrInUse
+				want = groupmsg.ErrInUse
 				b2.expect("1")
 			}
 			if !slices.Equal(*again, []error{want}) {
@@ -97,7 +99,7 @@ func TestTheNextLeaderDecidesAPendingDeletionAgain(t *testing.T) {
 	u.run()
 	b1.LaneRestored("leader")
 	u.run()
-	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
+	if n := u.Replica.Dispatcher.Consumers(linkQueue); n != 1 || !slices.Equal(*deleted, []error{groupmsg.ErrInUse}) {
 		t.Errorf("the queue has %d consumers and the delete returned %v, want 1 and ErrInUse", n, *deleted)
 	}
 }
@@ -113,11 +115,11 @@ func TestDeleteAndPurgeWaitForRecovery(t *testing.T) {
 	u.leadsAnew("b1", "b2")
 	b1.SetLeader("leader", 2)
 	deleted := b1.asksToDelete(conditions{ifUnused: true})
-	b1.Client.Call(gateway.NewPurge(linkQueue), func(*gateway.Message) {})
+	b1.Client.Call(groupmsg.Purge{Queue: linkQueue}, func(*groupmsg.Reply) {})
 	u.run()
 	b2.SetLeader("leader", 2)
 	u.run()
-	if !slices.Equal(*deleted, []error{gateway.ErrInUse}) {
+	if !slices.Equal(*deleted, []error{groupmsg.ErrInUse}) {
 		t.Errorf("the delete returned %v, want ErrInUse", *deleted)
 	}
 	u.expectLeft(0, 2)
@@ -142,7 +144,7 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 		t.Fatal("the queue has no dead-letter job, want one")
 	}
 	u.run()
-	if !slices.Equal(*refused, []error{gateway.ErrDeadLettering}) {
+	if !slices.Equal(*refused, []error{groupmsg.ErrDeadLettering}) {
 		t.Errorf("the delete returned %v, want ErrDeadLettering", *refused)
 	}
 	if _, there := u.Replica.State.Queue(linkQueue); !there {
@@ -160,7 +162,7 @@ func TestLeaderRefusesDeletionDuringDeadLettering(t *testing.T) {
 func TestDeletionWaitsForDeathsOfEarlierPublishes(t *testing.T) {
 	for name, end := range map[string]func(*leaderUnderTest){
 		"a client deletes the queue": func(u *leaderUnderTest) {
-			u.peers[0].Client.Call(gateway.NewDelete(newQueue, false, false, false), func(*gateway.Message) {})
+			u.peers[0].Client.Call(groupmsg.Delete{Queue: newQueue}, func(*groupmsg.Reply) {})
 		},
 		"the queue ends with its connection": func(u *leaderUnderTest) { u.Deletions.Discard(&topology.Queue{ID: newQueue}) },
 	} {
@@ -197,14 +199,14 @@ func TestDeletionWaitsForRepeatedRejections(t *testing.T) {
 	deleted := b1.asksToDelete(conditions{})
 	u.run()
 	direct := b2.Remote
-	var onLink []*gateway.Message
-	b2.Remote = link(func(m *gateway.Message) bool { onLink = append(onLink, m); return true })
+	var onLink []groupmsg.Message
+	b2.Remote = link(func(m groupmsg.Message) bool { onLink = append(onLink, m); return true })
 	b2.SetLeader("leader", 2)
 	for _, m := range onLink { // The leader is faster than the link.
 		direct.SendTo("leader", gateway.ToLeader, m)
 		u.run()
 	}
-	if !slices.Equal(*deleted, []error{gateway.ErrDeadLettering}) {
+	if !slices.Equal(*deleted, []error{groupmsg.ErrDeadLettering}) {
 		t.Errorf("BROKEN PROMISE: the delete returned %v, want ErrDeadLettering", *deleted)
 	}
 }
@@ -220,8 +222,8 @@ func TestEndedLoopDoesNotEndTheWaitForDeadLetters(t *testing.T) {
 	for range 2 { // A repeated rejection waits in the same way.
 		b1.DeadLetter(b1.holder, &topology.Queue{ID: linkQueue}, []entry.Range{{First: 1, Last: 1}}, func() { t.Error("a rejection was answered") })
 	}
-	await := &gateway.Message{Kind: gateway.MsgAwaitDeadLetters, Queue: linkQueue}
-	b1.Client.Call(await, func(*gateway.Message) { t.Error("the wait for dead letters was answered") })
+	await := groupmsg.AwaitDeadLetters{Queue: linkQueue}
+	b1.Client.Call(await, func(*groupmsg.Reply) { t.Error("the wait for dead letters was answered") })
 	u.run()
 	u.End(raftgroup.ErrStopping)
 }

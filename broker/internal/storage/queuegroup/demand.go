@@ -5,23 +5,25 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
 // A queue has demand if it has no ready message, although one of its consumers could take one. A federation link
-// fetches messages for the queue only then. The link sends a gateway.MsgDemand with the demand that it last saw, and
+// fetches messages for the queue only then. The link sends an AwaitDemand with the demand that it last saw, and
 // the leader answers when the demand differs.
 
-// demandPatience is how long a gateway.MsgDemand waits before it is answered even without a change. The leader
+// demandPatience is how long an AwaitDemand waits before it is answered even without a change. The leader
 // doesn't learn when a caller gives up, so such calls would pile up otherwise. An idle group answers later, in its
 // next round: no timer wakes it for this.
 const demandPatience = 5 * time.Minute
 
-// demandCall is a gateway.MsgDemand that waits for a change.
+// demandCall is an AwaitDemand that waits for a change.
 type demandCall struct {
-	from  *gateway.Session
-	call  *gateway.Message
+	from   *gateway.Session
+	number uint64
+	groupmsg.AwaitDemand
 	since time.Time
 }
 
@@ -33,8 +35,8 @@ type demand struct {
 }
 
 // await adds a call, which answerCalls answers later.
-func (d *demand) await(from *gateway.Session, m *gateway.Message) {
-	d.calls = append(d.calls, demandCall{from, m, d.replica.Loop.Now()})
+func (d *demand) await(from *gateway.Session, number uint64, m groupmsg.AwaitDemand) {
+	d.calls = append(d.calls, demandCall{from, number, m, d.replica.Loop.Now()})
 }
 
 // follow drops the waiting calls when this broker stops leading. The gateways ask the next leader again.
@@ -52,15 +54,15 @@ func (d *demand) answerCalls() {
 		if !c.from.Served() { // The gateway asks again when it resumes.
 			return true
 		}
-		if _, there := d.replica.State.Queue(c.call.Queue); !there {
-			c.from.Reply(c.call, gateway.NewReply(queue.ErrNoQueue))
+		if _, there := d.replica.State.Queue(c.Queue); !there {
+			c.from.Reply(c.number, groupmsg.NewReply(queue.ErrNoQueue))
 			return true
 		}
-		hasDemand := d.replica.Dispatcher.HasDemand(c.call.Queue)
-		if hasDemand == c.call.Demand() && now.Sub(c.since) < demandPatience {
+		hasDemand := d.replica.Dispatcher.HasDemand(c.Queue)
+		if hasDemand == c.Known && now.Sub(c.since) < demandPatience {
 			return false
 		}
-		c.from.Reply(c.call, gateway.NewDemandReply(hasDemand))
+		c.from.Reply(c.number, groupmsg.Demand{Exists: hasDemand}.Reply())
 		return true
 	})
 }

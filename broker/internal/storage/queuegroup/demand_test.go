@@ -4,13 +4,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
 
 func TestALinkGetsItsAnswerOnceTheDemandChanges(t *testing.T) {
 	u, link, client := newLeaderWithTwoPeers(t)
 	var answers []bool
-	link.Call(gateway.NewDemand(linkQueue, false), func(m *gateway.Message) { answers = append(answers, m.Demand()) })
+	link.Call(groupmsg.AwaitDemand{Queue: linkQueue}, func(m *groupmsg.Reply) { answers = append(answers, m.Demand().Exists) })
 	u.run()
 	if len(answers) > 0 {
 		t.Fatalf("got the answers %v without a consumer, want none yet", answers)

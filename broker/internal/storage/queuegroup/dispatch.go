@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/queue"
@@ -56,8 +57,8 @@ func (ds *deliveries) activate(id queue.ConsumerID) {
 
 // attachReply returns a reply with a consumer's rank (its queue.Consumer.Precedence). The gateway keeps
 // the rank for the next leader, so that the same consumer stays active after a change of leader.
-func (ds *deliveries) attachReply(id queue.ConsumerID, err error) *gateway.Message {
-	return gateway.NewAttachReply(id, ds.replica.Dispatcher.Precedence(id), err)
+func (ds *deliveries) attachReply(id queue.ConsumerID, err error) *groupmsg.Reply {
+	return groupmsg.Attached{Consumer: id, Precedence: ds.replica.Dispatcher.Precedence(id), Err: err}.Reply()
 }
 
 // deliver buffers a delivery, which is sent to its gateway at the end of the round.

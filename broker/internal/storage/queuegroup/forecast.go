@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -57,20 +58,20 @@ func (fc *forecaster) renew() {
 	fc.current.budget = forecastBudget
 }
 
-// extend adds the publishes of a MsgSubmit, before the loop gets the submission.
-func (fc *forecaster) extend(from *gateway.Session, m *gateway.Message) {
+// extend adds the publishes of a Submit, before the loop gets the submission.
+func (fc *forecaster) extend(from *gateway.Session, m *groupmsg.Submit) {
 	f := fc.current
 	if f == nil {
 		return
 	}
-	for q, certain := range fc.replica.State.Forecast(m.SubmittedOps()) {
+	for q, certain := range fc.replica.State.Forecast(m.Ops) {
 		f.budget--
 		if f.budget < 0 {
 			break
 		}
 		// A session that is not ready is resuming, and repeats its unanswered submissions. Its publishes may be
 		// duplicates, so they are not certain.
-		p := comingPublish{from.ID(), m.SubmittedSeq(), q, certain && from.Ready()}
+		p := comingPublish{from.ID(), m.Seq, q, certain && from.Ready()}
 		f.publishes = append(f.publishes, p)
 		f.count(p, 1)
 	}

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -20,8 +21,8 @@ type gets struct {
 }
 
 // get takes one message for a channel (basic.get).
-func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
-	r := &getRequest{gets: gs, from: from, message: m, queue: m.Queue, channel: m.Channel, noAck: m.NoAck(), reply: reply}
+func (gs *gets) get(from *gateway.Session, m groupmsg.Get, witness groupmsg.Witness, reply func(*groupmsg.Reply)) {
+	r := &getRequest{gets: gs, from: from, witness: witness, queue: m.Queue, channel: m.Channel, noAck: m.NoAck, reply: reply}
 	r.try()
 }
 
@@ -29,11 +30,11 @@ func (gs *gets) get(from *gateway.Session, m *gateway.Message, reply func(*gatew
 type getRequest struct {
 	*gets
 	from    *gateway.Session
-	message *gateway.Message
+	witness groupmsg.Witness
 	queue   entry.QueueID
 	channel queue.ChannelID
 	noAck   bool
-	reply   func(*gateway.Message)
+	reply   func(*groupmsg.Reply)
 
 	// isConfirmed is set once the request has waited for the earlier submissions, and for a confirmation that this
 	// broker leads. ErrNoMessage depends on it, because a deposed leader may lack the latest publishes.
@@ -70,10 +71,10 @@ func (r *getRequest) try() {
 		r.replica.Loop.After(r.try)
 	case !r.isConfirmed:
 		// The queue looks empty, but an earlier publish may not be applied yet, or another broker may lead by now.
-		r.questions.afterRead(r.from, r.message, r.tryConfirmed)
+		r.questions.afterRead(r.from, q, r.witness, r.tryConfirmed)
 	default:
 		r.recorder.TrafficOf(q).GotNothing++
-		r.reply(gateway.NewReply(gateway.ErrNoMessage))
+		r.reply(groupmsg.NewReply(groupmsg.ErrNoMessage))
 	}
 }
 
@@ -96,7 +97,7 @@ func (r *getRequest) deliver(d queue.Delivery, remaining uint64) {
 		traffic.Got++
 	}
 	one := []queue.Delivery{d}
-	r.reply(gateway.NewGetReply(one, r.deliveries.inlineBodies(r.from, one), remaining))
+	r.reply(groupmsg.Got{Deliveries: one, Bodies: r.deliveries.inlineBodies(r.from, one), Remaining: remaining}.Reply())
 }
 
 // raiseHighWaterMarks proposes the ops Reserve that the dispatcher needs.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -26,7 +27,7 @@ func TestGetStopsRetryingWhenLeaderFails(t *testing.T) {
 			s.arrive(len(s.sent))
 			s.gateway.Get(1, 1, false, func(gateway.GetReply) { t.Error("the get was answered, want no answer") })
 			for _, m := range s.sent {
-				s.group.Receive("b2", func(*gateway.Message) bool { return true }, m)
+				s.group.Receive("b2", func(groupmsg.Message) bool { return true }, m)
 			}
 			end(s.group)
 		})

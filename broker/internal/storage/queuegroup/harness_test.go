@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
@@ -48,9 +49,9 @@ func (b *fakeBroker) AutoDeleted(q entry.QueueID, _ topology.Fence, then func())
 
 // link is a function that acts as a gateway.Remote. It is called with each message, and always
 // reports that it has room for more.
-type link func(*gateway.Message) bool
+type link func(groupmsg.Message) bool
 
-func (l link) SendTo(_ string, _ byte, m *gateway.Message) bool { return l(m) }
+func (l link) SendTo(_ string, _ byte, m groupmsg.Message) bool { return l(m) }
 func (link) HasRoom(string, int) bool                           { return true }
 
 func newGroupUnderTest(t *testing.T, id entry.GroupID, loop raftgroup.Config) groupUnderTest {
@@ -126,13 +127,13 @@ func newConfiguredLeader(t *testing.T, loop raftgroup.Config, names ...string) *
 func (p *peerUnderTest) start(session entry.SessionID) {
 	p.Client = gateway.NewClient(gateway.Config{Group: 1, Session: session, Voters: 1})
 	p.Now = p.leader.Now
-	answer := func(m *gateway.Message) bool {
+	answer := func(m groupmsg.Message) bool {
 		if !p.deaf {
 			p.Receive("leader", m)
 		}
 		return true
 	}
-	p.Remote = link(func(m *gateway.Message) bool {
+	p.Remote = link(func(m groupmsg.Message) bool {
 		return p.mute || p.leader.Call(func() { p.leader.Server.Receive(p.name, answer, m) })
 	})
 	p.SetLeader("leader", 1)
@@ -180,7 +181,7 @@ func (p *peerUnderTest) settle(back bool, ids ...entry.MessageID) {
 	} else {
 		ops = queue.AppendSettle(ops, linkQueue, ranges)
 	}
-	p.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
+	p.Submit(&gateway.Submission{Ops: ops, NoTimeout: true, Settlements: []groupmsg.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: ranges, Requeued: back}}})
 }
 
 // expect checks the ids delivered since the last call. The suffix "r" marks a redelivery.

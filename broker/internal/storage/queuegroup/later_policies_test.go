@@ -3,7 +3,6 @@ package queuegroup
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -46,7 +45,7 @@ func TestAPublishMayBeRefusedFromTheProposalOfALimitUntilItsEndIsApplied(t *test
 	u, _, _ := newAutoDeleteTest(t)
 	expect := func(when string, want bool) {
 		t.Helper()
-		if got := u.MayRefuse(gateway.NewSubmit(&gateway.Submission{Ops: publishOps()})); got != want {
+		if got := u.MayRefuse(publishOps()); got != want {
 			t.Errorf("BROKEN PROMISE: %s, MayRefuse is %t, want %t", when, got, want)
 		}
 	}

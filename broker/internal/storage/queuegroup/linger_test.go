@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -77,13 +78,13 @@ func TestRequestsFlushLingeringAcks(t *testing.T) {
 		{"cancel", func(p *peerUnderTest) { p.Detach(1, func() {}) }},
 		{"close", func(p *peerUnderTest) { p.CloseChannel(p.holder, func() {}) }},
 		{"count", func(p *peerUnderTest) {
-			p.Client.Call(gateway.NewCount(linkQueue), func(*gateway.Message) {})
+			p.Client.Call(groupmsg.Count{Queue: linkQueue}, func(*groupmsg.Reply) {})
 		}},
 		{"purge", func(p *peerUnderTest) {
-			p.Client.Call(gateway.NewPurge(linkQueue), func(*gateway.Message) {})
+			p.Client.Call(groupmsg.Purge{Queue: linkQueue}, func(*groupmsg.Reply) {})
 		}},
 		{"transfer", func(p *peerUnderTest) {
-			p.Client.Call(gateway.NewTransfer("b2"), func(*gateway.Message) {})
+			p.Client.Call(groupmsg.Transfer{To: "b2"}, func(*groupmsg.Reply) {})
 		}},
 		{"resume", func(p *peerUnderTest) {
 			p.resets()
@@ -100,7 +101,7 @@ func TestRequestsFlushLingeringAcks(t *testing.T) {
 			one := []entry.Range{{First: 1, Last: 1}}
 			p.Submit(&gateway.Submission{
 				Ops: queue.AppendSettle(raftgroup.TakeOps(), linkQueue, one), NoTimeout: true, MayLinger: true,
-				Settlements: []gateway.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: one, Requeued: false}},
+				Settlements: []groupmsg.Settlement{{Channel: p.holder, Queue: linkQueue, Ranges: one, Requeued: false}},
 			})
 			p.expect("2")
 			if _, there := u.Replica.State.Message(linkQueue, 1); !there {

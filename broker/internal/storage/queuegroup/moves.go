@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -170,12 +170,19 @@ func (ms *Moves) applied(fx *queue.Effects) {
 
 // turnsAway reports whether a request asks for a frozen queue, for which this group doesn't answer. The group still
 // takes the gateways' reports, as a recovering leader does.
-func (ms *Moves) turnsAway(m *gateway.Message) bool {
-	q := m.Queue
-	switch m.Kind {
-	case gateway.MsgGet, gateway.MsgCount, gateway.MsgPurge, gateway.MsgDelete:
-	case gateway.MsgAttach:
-		q = m.Consumer.Queue
+func (ms *Moves) turnsAway(m groupmsg.Message) bool {
+	var q entry.QueueID
+	switch body := m.Body.(type) {
+	case groupmsg.Get:
+		q = body.Queue
+	case groupmsg.Count:
+		q = body.Queue
+	case groupmsg.Purge:
+		q = body.Queue
+	case groupmsg.Delete:
+		q = body.Queue
+	case groupmsg.Attach:
+		q = body.Consumer.Queue
 	default:
 		return false
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -61,13 +61,13 @@ func TestAGroupDoesNotAnswerForAFrozenQueue(t *testing.T) {
 	b1.AfterFunc = func(_ time.Duration, f func()) { repeats = append(repeats, f) }
 	u.publish(2)
 	b1.submit(queue.AppendFreeze(nil, linkQueue, holdEpoch))
-	requests := []*gateway.Message{
-		gateway.NewGet(b1.holder, linkQueue, false), gateway.NewCount(linkQueue), gateway.NewPurge(linkQueue),
-		gateway.NewAttach(queue.Consumer{ID: 1, Channel: b1.holder, Queue: linkQueue}, 0, nil), gateway.NewDelete(linkQueue, false, false, false),
+	requests := []groupmsg.Body{
+		groupmsg.Get{Channel: b1.holder, Queue: linkQueue}, groupmsg.Count{Queue: linkQueue}, groupmsg.Purge{Queue: linkQueue},
+		groupmsg.Attach{Consumer: queue.Consumer{ID: 1, Channel: b1.holder, Queue: linkQueue}}, groupmsg.Delete{Queue: linkQueue},
 	}
 	answered := 0
 	for _, m := range requests {
-		b1.Call(m, func(*gateway.Message) { answered++ })
+		b1.Call(m, func(*groupmsg.Reply) { answered++ })
 	}
 	u.expectLeft(2, 0)
 	if answered > 0 {
@@ -161,7 +161,7 @@ func TestACaptureLeavesAFrozenQueueOut(t *testing.T) {
 	u := newLeaderUnderTest(t, "b1")
 	u.publish(2)
 	u.peers[0].submit(queue.AppendFreeze(nil, linkQueue, holdEpoch))
-	c, err := u.capture(gateway.BacklogPart{})
+	c, err := u.capture(groupmsg.BacklogPart{})
 	testsupport.Must(t, err)
 	if n := c.Messages(); n != 0 {
 		t.Errorf("the capture has %d messages of a queue that another group has too, want none", n)

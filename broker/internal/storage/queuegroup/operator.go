@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -16,7 +17,7 @@ import (
 
 // Operator owns the requests with which an operator lists a queue's messages, removes some, or reserves some in order
 // to move them. Package backlog makes those requests. Any goroutine may call its methods. They fail with
-// raftgroup.ErrNotLeader (if another broker leads), gateway.ErrMoved (if the queue is leaving the group, or has left
+// raftgroup.ErrNotLeader (if another broker leads), groupmsg.ErrMoved (if the queue is leaving the group, or has left
 // it), raftgroup.ErrStopping or context.Cause(ctx).
 type Operator struct {
 	replica *replica.Replica
@@ -98,7 +99,7 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 func (o *Operator) Claim(ctx context.Context, q entry.QueueID, ranges []entry.Range) (claimed []entry.Range, term uint64, err error) {
 	err = o.change(ctx, func() error {
 		if o.leaving[q] || !o.serves(q) {
-			return gateway.ErrMoved
+			return groupmsg.ErrMoved
 		}
 		claimed, term = o.replica.Dispatcher.Claim(q, ranges), o.replica.Loop.Term()
 		return nil
@@ -176,7 +177,7 @@ func (o *Operator) serves(q entry.QueueID) bool {
 func (o *Operator) readQueue(ctx context.Context, q entry.QueueID, f func() error) error {
 	return o.read(ctx, func() error {
 		if !o.serves(q) {
-			return gateway.ErrMoved
+			return groupmsg.ErrMoved
 		}
 		return f()
 	})

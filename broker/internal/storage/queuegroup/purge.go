@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -15,13 +16,13 @@ type purges struct {
 	server  *gateway.Server
 }
 
-// servePurge answers a gateway.MsgPurge. A purge keeps unacked messages, and must remove all others. Its op names
+// servePurge answers a groupmsg.Purge. A purge keeps unacked messages, and must remove all others. Its op names
 // the messages by their ids. So it waits:
 //
 //  1. for a new leader's recovery, in which the gateways report their unacked messages;
 //  2. until the earlier publishes are applied;
 //  3. until no delayed message is about to become ready, which gives the message a new id.
-func (p *purges) servePurge(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
+func (p *purges) servePurge(from *gateway.Session, m groupmsg.Purge, reply func(*groupmsg.Reply)) {
 	p.server.AfterRecovery(func() {
 		p.replica.Loop.After(func() {
 			p.delays.afterDue(func() { p.purge(from, m.Queue, reply) })
@@ -32,7 +33,7 @@ func (p *purges) servePurge(from *gateway.Session, m *gateway.Message, reply fun
 // purge removes the ready and delayed messages of a queue. It does nothing if, after the request arrived, the
 // gateway's lane broke and the gateway resumed its session. In that case the gateway repeats the
 // request if its client is still waiting.
-func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*gateway.Message)) {
+func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*groupmsg.Reply)) {
 	if p.replica.Dispatcher == nil || !from.Served() {
 		return
 	}
@@ -44,9 +45,9 @@ func (p *purges) purge(from *gateway.Session, q entry.QueueID, reply func(*gatew
 			switch {
 			case o.Err == raftgroup.ErrNotLeader: // The gateway asks the next leader.
 			case o.Err == nil && len(o.Ops) > 0:
-				reply(gateway.NewRemovedReply(o.Ops[0].N))
+				reply(groupmsg.Removed{Messages: o.Ops[0].N}.Reply())
 			default:
-				reply(gateway.NewReply(o.Err))
+				reply(groupmsg.NewReply(o.Err))
 			}
 		},
 	})

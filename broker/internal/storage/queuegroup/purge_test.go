@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 )
 
 func TestAPurgeTakesPendingPublishesAndKeepsUnackedMessages(t *testing.T) {
@@ -12,6 +13,6 @@ func TestAPurgeTakesPendingPublishesAndKeepsUnackedMessages(t *testing.T) {
 	u.publish(2)
 	b2.expect("1")
 	b1.Submit(&gateway.Submission{Ops: publishOps()})
-	b1.Call(gateway.NewPurge(linkQueue), func(*gateway.Message) {})
+	b1.Call(groupmsg.Purge{Queue: linkQueue}, func(*groupmsg.Reply) {})
 	u.expectLeft(0, 1)
 }

@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -14,7 +15,7 @@ import (
 //
 // A strict answer waits twice: for a ReadIndex round, in which a majority confirms the leader, and for the commit of
 // earlier publishes. There are three shortcuts. A witness (gateway.Witness) or the read lease replaces the round. The
-// forecast (forecast.go) counts the pending publishes instead of waiting for them. A request's gateway.Reading says
+// forecast (forecast.go) counts the pending publishes instead of waiting for them. A request's groupmsg.Reading says
 // which shortcuts its sender accepts.
 type questions struct {
 	replica    *replica.Replica
@@ -27,9 +28,8 @@ type questions struct {
 	node       *replicate.Node // nil for an in-memory group
 }
 
-// serveCount replies with the counts of queues. A monitoring request gets them at once. Any other request, such as a
-// client's queue.declare, gets them strictly or by a shortcut. Such a request also counts as a use of the queue for
-// x-expires, and fails if the queue is gone.
+// serveCount replies with the counts of a queue, for example for a client's queue.declare. It answers strictly or by a
+// shortcut. The request also counts as a use of the queue for x-expires, and fails if the queue is gone.
 //
 // A shortcut is taken only if both the request's Reading and the queue allow it:
 //
@@ -40,20 +40,16 @@ type questions struct {
 //
 // A queue may allow the forecast and the witness without the lease. A request whose shortcuts the queue forbids is served
 // as Strict.
-func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
-	if m.IsCountNow() {
-		reply(gateway.NewCountReply(m, qs.counts.Count, nil))
-		return
-	}
+func (qs *questions) serveCount(from *gateway.Session, m groupmsg.Count, witness groupmsg.Witness, reply func(*groupmsg.Reply)) {
 	qs.ttl.used(m.Queue)
 	r := &countRequest{questions: qs, from: from, message: m, reply: reply}
 	allowed := qs.shortcutsFor(m.Queue)
 	switch {
-	case m.Reading() == gateway.Forecast && allowed.forecast:
+	case m.Reading == groupmsg.Forecast && allowed.forecast:
 		qs.forecaster.renew()
 		forecast := from.IfServed(r.answerByForecast)
 		switch {
-		case qs.isWitnessed(m, allowed):
+		case qs.isWitnessed(witness, allowed):
 			forecast()
 		case allowed.lease && qs.replica.Loop.HoldsReadLease():
 			forecast()
@@ -63,21 +59,21 @@ func (qs *questions) serveCount(from *gateway.Session, m *gateway.Message, reply
 			// Wait for a ReadIndex round, but not for the pending publishes.
 			qs.replica.Loop.OnceLeading(forecast)
 		}
-	case m.Reading() == gateway.Leased && qs.isWitnessed(m, allowed):
+	case m.Reading == groupmsg.Leased && qs.isWitnessed(witness, allowed):
 		qs.replica.Loop.After(from.IfServed(r.answerAfterCommits))
-	case m.Reading() == gateway.Leased && allowed.lease:
+	case m.Reading == groupmsg.Leased && allowed.lease:
 		qs.replica.Loop.AfterLeasedRead(from.IfServed(r.answerAfterCommits))
 	default:
 		r.answerStrictly()
 	}
 }
 
-// countRequest is one MsgCount that has no reply yet.
+// countRequest is one Count that has no reply yet.
 type countRequest struct {
 	*questions
 	from    *gateway.Session
-	message *gateway.Message
-	reply   func(*gateway.Message)
+	message groupmsg.Count
+	reply   func(*groupmsg.Reply)
 }
 
 // answerByForecast answers before the pending publishes are committed, if their effect is certain.
@@ -104,7 +100,7 @@ func (r *countRequest) answerAdding(coming uint64) {
 	counts := r.countWithinLimits(q)
 	counts.Ready += coming
 	counts.Published += coming
-	r.reply(gateway.NewCountReply(r.message, func(entry.QueueID) gateway.QueueCounts { return counts }, nil))
+	r.reply(r.message.Answer(counts, nil))
 }
 
 // answerStrictly takes no shortcut.
@@ -115,13 +111,13 @@ func (r *countRequest) answerStrictly() {
 		if _, there := r.replica.State.Queue(q); !there {
 			err = queue.ErrNoQueue
 		}
-		r.reply(gateway.NewCountReply(r.message, r.countWithinLimits, err))
+		r.reply(r.message.Answer(r.countWithinLimits(q), err))
 	})
 }
 
 // countWithinLimits is like Counts.Count, but first applies the queue's length limit and TTL. They otherwise apply
 // at the end of the round, so a declaration right after a publish would count more messages than the limit allows.
-func (qs *questions) countWithinLimits(q entry.QueueID) gateway.QueueCounts {
+func (qs *questions) countWithinLimits(q entry.QueueID) groupmsg.QueueCounts {
 	info, _ := qs.replica.State.Queue(q)
 	// s.Expires means that the queue has a message TTL. It is not x-expires.
 	if s := &info.Settings; s.LimitsLength || s.LimitsBytes || s.Expires {
@@ -132,9 +128,9 @@ func (qs *questions) countWithinLimits(q entry.QueueID) gateway.QueueCounts {
 
 // afterRead is like Session.AfterReadIndex, but relies on the question's witness or on the read lease if the queue
 // allows that.
-func (qs *questions) afterRead(from *gateway.Session, m *gateway.Message, f func()) {
-	switch allowed := qs.shortcutsFor(m.Queue); {
-	case qs.isWitnessed(m, allowed):
+func (qs *questions) afterRead(from *gateway.Session, q entry.QueueID, witness groupmsg.Witness, f func()) {
+	switch allowed := qs.shortcutsFor(q); {
+	case qs.isWitnessed(witness, allowed):
 		qs.replica.Loop.After(from.IfServed(f))
 	case allowed.lease:
 		qs.replica.Loop.AfterLeasedRead(from.IfServed(f))
@@ -144,8 +140,8 @@ func (qs *questions) afterRead(from *gateway.Session, m *gateway.Message, f func
 }
 
 // isWitnessed reports whether a question's witness replaces the ReadIndex round.
-func (qs *questions) isWitnessed(m *gateway.Message, allowed shortcuts) bool {
-	return allowed.witness && qs.node != nil && m.IsWitnessed(qs.node)
+func (qs *questions) isWitnessed(witness groupmsg.Witness, allowed shortcuts) bool {
+	return allowed.witness && qs.node != nil && gateway.IsWitnessed(witness, qs.node)
 }
 
 // shortcuts says which waits a question about a queue may skip.
@@ -185,25 +181,30 @@ func (qs *questions) shortcutsFor(id entry.QueueID) (allowed shortcuts) {
 	return allowed
 }
 
-// serveBrowse answers a MsgBrowse with the places of a queue's last messages in the log. A recent-history exchange
+// serveBrowse answers a Browse with the places of a queue's last messages in the log. A recent-history exchange
 // reads its stored messages that way. A broker that has lost the lead doesn't answer: the next leader does.
-func (qs *questions) serveBrowse(m *gateway.Message, reply func(*gateway.Message)) {
+func (qs *questions) serveBrowse(m groupmsg.Browse, reply func(*groupmsg.Reply)) {
 	if qs.replica.Dispatcher == nil {
 		return
 	}
 	var refs []entry.Ref
-	if len(m.Ranges) > 0 { // gateway.Client.Locate asks for one message.
-		if message, there := qs.replica.State.Message(m.Queue, m.Ranges[0].First); there {
-			refs = append(refs, message.Ref)
-		}
-		reply(gateway.NewBrowseReply(refs))
-		return
-	}
 	qs.replica.Dispatcher.Browse(m.Queue, 0, func(one queue.Browsed) bool {
 		refs = append(refs, one.Ref)
 		return true
 	})
 	// Keep only the newest messages. The queue may have more than the caller expects, because it may exceed its
 	// length limit during a relocation.
-	reply(gateway.NewBrowseReply(refs[max(len(refs)-m.BrowseLimit(), 0):]))
+	reply(groupmsg.Places{Refs: refs[max(len(refs)-m.Limit, 0):]}.Reply())
+}
+
+// serveLocate is like serveBrowse, for one message.
+func (qs *questions) serveLocate(m groupmsg.Locate, reply func(*groupmsg.Reply)) {
+	if qs.replica.Dispatcher == nil {
+		return
+	}
+	var found groupmsg.Places
+	if message, there := qs.replica.State.Message(m.Queue, m.Message); there {
+		found.Refs = append(found.Refs, message.Ref)
+	}
+	reply(found.Reply())
 }

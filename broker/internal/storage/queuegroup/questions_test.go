@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -40,7 +41,7 @@ func newLeaseTest(t *testing.T, change func(*askedQueue)) (u *leaderUnderTest, b
 	}
 	b1.consume(1) // The first consumer of a session needs a commit.
 	u.run()
-	b1.Client.Call(gateway.NewCount(linkQueue), func(*gateway.Message) {})
+	b1.Client.Call(groupmsg.Count{Queue: linkQueue}, func(*groupmsg.Reply) {})
 	u.run()
 	order := u.makeStallable()
 	order.stalled = true
@@ -50,9 +51,9 @@ func newLeaseTest(t *testing.T, change func(*askedQueue)) (u *leaderUnderTest, b
 func plainQueue(*askedQueue) {}
 
 // count asks for the number of ready messages in newQueue.
-func (p *peerUnderTest) count(r gateway.Reading) {
-	p.Client.Call(gateway.NewCountAs(newQueue, r), func(m *gateway.Message) {
-		var counts [1]gateway.QueueCounts
+func (p *peerUnderTest) count(r groupmsg.Reading) {
+	p.Client.Call(groupmsg.Count{Queue: newQueue, Reading: r}, func(m *groupmsg.Reply) {
+		var counts [1]groupmsg.QueueCounts
 		if m.Err() != nil || m.Counts(counts[:]) != nil {
 			p.got = append(p.got, "missing")
 			return
@@ -77,8 +78,8 @@ func (p *peerUnderTest) send(n int, before ...byte) {
 func TestTheLeaseCoversCountsAndGetEmptyUntilItEnds(t *testing.T) {
 	u, b1, resume := newLeaseTest(t, plainQueue)
 	ask := func() {
-		b1.count(gateway.Leased)
-		b1.count(gateway.Forecast)
+		b1.count(groupmsg.Leased)
+		b1.count(groupmsg.Forecast)
 		b1.poll()
 	}
 	ask()
@@ -92,8 +93,8 @@ func TestTheLeaseCoversCountsAndGetEmptyUntilItEnds(t *testing.T) {
 
 func TestTheLeaseCoversNoStrictCountAndNoDeletion(t *testing.T) {
 	_, b1, resume := newLeaseTest(t, plainQueue)
-	b1.count(gateway.Strict)
-	b1.Client.Call(gateway.NewDelete(linkQueue, true, false, false), func(*gateway.Message) { b1.got = append(b1.got, "in use") })
+	b1.count(groupmsg.Strict)
+	b1.Client.Call(groupmsg.Delete{Queue: linkQueue, IfUnused: true}, func(*groupmsg.Reply) { b1.got = append(b1.got, "in use") })
 	b1.expect("")
 	resume()
 	b1.expect("0 in use")
@@ -109,8 +110,8 @@ func TestTheLeaseCoversOnlyLastingClassicQueues(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			u, b1, resume := newLeaseTest(t, change)
-			b1.count(gateway.Leased)
-			b1.count(gateway.Forecast)
+			b1.count(groupmsg.Leased)
+			b1.count(groupmsg.Forecast)
 			b1.poll()
 			b1.expect("")
 			resume()
@@ -125,7 +126,7 @@ func TestTheLeaseCoversOnlyLastingClassicQueues(t *testing.T) {
 func TestAPublishIsFoundUnderTheLease(t *testing.T) {
 	_, b1, resume := newLeaseTest(t, plainQueue)
 	b1.send(1)
-	b1.count(gateway.Leased)
+	b1.count(groupmsg.Leased)
 	b1.poll()
 	b1.expect("")
 	resume()
@@ -134,21 +135,21 @@ func TestAPublishIsFoundUnderTheLease(t *testing.T) {
 
 func TestARedeclarationCountsPublishesBeforeTheirCommit(t *testing.T) {
 	u, b1, resume := newLeaseTest(t, plainQueue)
-	b1.count(gateway.Forecast)
+	b1.count(groupmsg.Forecast)
 	b1.send(2)
-	b1.count(gateway.Forecast)
+	b1.count(groupmsg.Forecast)
 	b1.send(1)
-	b1.count(gateway.Forecast)
+	b1.count(groupmsg.Forecast)
 	b1.expect("0 2 3")
 	resume()
 	u.run()
-	b1.count(gateway.Forecast)
+	b1.count(groupmsg.Forecast)
 	b1.expect("3")
 }
 
 func TestARedeclarationWaitsIfItsCountIsUncertain(t *testing.T) {
 	declare := func(p *peerUnderTest) {
-		p.count(gateway.Forecast)
+		p.count(groupmsg.Forecast)
 		p.expect("0")
 	}
 	for name, c := range map[string]struct {
@@ -178,7 +179,7 @@ func TestARedeclarationWaitsIfItsCountIsUncertain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, b1, resume := newLeaseTest(t, c.change)
 			c.send(b1)
-			b1.count(gateway.Forecast)
+			b1.count(groupmsg.Forecast)
 			b1.expect("")
 			resume()
 			b1.expect(c.want)
@@ -200,7 +201,7 @@ func TestARedeclarationWaitsForTheDeletionOfAnExpiredQueue(t *testing.T) {
 	u.run()
 	commits.held = false
 	u.run()
-	b1.count(gateway.Forecast)
+	b1.count(groupmsg.Forecast)
 	b1.expect("")
 	resume()
 	b1.expect("missing")
@@ -217,11 +218,11 @@ func TestARedeclarationWithoutALeaseWaitsForTheMirrorsButNotForACommit(t *testin
 			u.setConsensus(commits)
 			u.forecaster.renew()
 			b1.send(2)
-			b1.count(gateway.Forecast)
+			b1.count(groupmsg.Forecast)
 			b1.expect("")
 			resume()
 			b1.expect("2")
-			b1.count(gateway.Leased)
+			b1.count(groupmsg.Leased)
 			b1.expect("")
 			commits.held = false
 			b1.expect("2")
@@ -236,7 +237,7 @@ func TestARedeclarationRenewsTheExpiryOfItsQueue(t *testing.T) {
 	declareAfter := func(d time.Duration, want string) {
 		u.clock = u.clock.Add(d)
 		u.run()
-		b1.count(gateway.Forecast)
+		b1.count(groupmsg.Forecast)
 		b1.expect(want)
 	}
 	for range 3 {
@@ -257,11 +258,11 @@ func TestARedeclarationRenewsTheLeaseNearItsEnd(t *testing.T) {
 			mirrors, began := u.consensus.(*stalledConsensus), u.clock
 			mirrors.stalled = !c.mirrorsAnswer
 			u.clock = began.Add(c.after)
-			b1.count(gateway.Forecast)
+			b1.count(groupmsg.Forecast)
 			b1.expect("0")
 			mirrors.stalled = true
 			u.clock = began.Add(raftgroup.ReadLease)
-			b1.count(gateway.Forecast)
+			b1.count(groupmsg.Forecast)
 			b1.expect(c.want)
 		})
 	}
@@ -278,11 +279,22 @@ func TestADeclarationCountsNoMessageThatItsQueueDropsAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			_, b1, resume := newLeaseTest(t, c.change)
 			resume()
-			for _, reading := range []gateway.Reading{gateway.Strict, gateway.Leased, gateway.Forecast} {
+			for _, reading := range []groupmsg.Reading{groupmsg.Strict, groupmsg.Leased, groupmsg.Forecast} {
 				b1.send(2)
 				b1.count(reading)
 				b1.expect(c.want)
 			}
 		})
+	}
+}
+
+// The sender would take a success for an empty list of messages.
+func TestALeaderRefusesToCarryForRelease070(t *testing.T) {
+	u := newLeaderUnderTest(t, "b1")
+	var answer error
+	u.peers[0].Client.Call(groupmsg.OldMove{Queue: linkQueue}, func(r *groupmsg.Reply) { answer = r.Err() })
+	u.run()
+	if want := groupmsg.RemoteError(errOldMove.Error()); answer != want {
+		t.Errorf("the request returned %v, want %v", answer, want)
 	}
 }

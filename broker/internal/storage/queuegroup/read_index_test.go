@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -105,9 +107,9 @@ func TestOnlyConfirmedLeaderReportsQueueState(t *testing.T) {
 		order = &deposedConsensus{stalledConsensus: stalledConsensus{Consensus: u.consensus, stalled: true}}
 		u.setConsensus(order)
 		b2 := u.peers[1]
-		for name, ask := range map[string]*gateway.Message{"now": gateway.NewCountNow(linkQueue), "ready": gateway.NewCount(linkQueue)} {
-			b2.Client.Call(ask, func(m *gateway.Message) {
-				var counts [1]gateway.QueueCounts
+		for name, ask := range map[string]groupmsg.Body{"now": groupmsg.CountNow{Queues: []entry.QueueID{linkQueue}}, "ready": groupmsg.Count{Queue: linkQueue}} {
+			b2.Client.Call(ask, func(m *groupmsg.Reply) {
+				var counts [1]groupmsg.QueueCounts
 				if err := m.Counts(counts[:]); err != nil {
 					t.Error(err)
 				}

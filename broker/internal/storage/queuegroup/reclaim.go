@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -10,25 +11,25 @@ import (
 // dispatcher delivers while that count is below MaxUnwritten. The consumer's connection grants credit by lowering the
 // count. So the credit is MaxUnwritten minus the count.
 
-// serveReclaim answers a gateway.MsgReclaim, which takes back a consumer's unused credit. The answer follows the
+// serveReclaim answers a groupmsg.Reclaim, which takes back a consumer's unused credit. The answer follows the
 // deliveries of this round. If the client asks for a drain, it wants to use its credit for the available messages
 // first. Then the answer also waits until the earlier publishes are applied, and until the dispatcher has delivered
 // them.
-func (ds *deliveries) serveReclaim(from *gateway.Session, m *gateway.Message) {
+func (ds *deliveries) serveReclaim(from *gateway.Session, m groupmsg.Reclaim, done func()) {
 	answer := from.IfServed(func() {
-		if c := ds.consumers.byID[m.Consumer.ID]; c != nil {
+		if c := ds.consumers.byID[m.Consumer]; c != nil {
 			// Reattach only sets the count of unwritten deliveries. MaxUnwritten leaves the consumer no credit.
 			ds.replica.Dispatcher.Reattach(c.ID, c.MaxUnwritten)
 		}
-		from.Reply(m, gateway.NewReply(nil))
+		done()
 	})
 	ds.server.AfterRecovery(func() {
-		if !m.Drains() {
+		if !m.Drains {
 			ds.afterDispatch = append(ds.afterDispatch, answer)
 			return
 		}
 		from.AfterReadIndex(func() {
-			ds.replica.Loop.After(func() { ds.afterDrain(m.Consumer.ID, answer) })
+			ds.replica.Loop.After(func() { ds.afterDrain(m.Consumer, answer) })
 		})
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -12,8 +13,8 @@ import (
 // time. After each message, it runs the leader's loop until the leader is idle.
 func (p *peerUnderTest) slowly() {
 	port, slow := p.Remote.(link), true
-	var waiting []*gateway.Message
-	p.Remote = link(func(m *gateway.Message) bool {
+	var waiting []groupmsg.Message
+	p.Remote = link(func(m groupmsg.Message) bool {
 		if slow {
 			waiting = append(waiting, m)
 			return true

@@ -116,7 +116,7 @@ func (rs *resumptions) startNewChannels(s *sessionChannels, reports channelRepor
 func (rs *resumptions) removeUnreported(s *sessionChannels, reports channelReports) (remaining []queue.ChannelID) {
 	for channel, report := range base.InKeyOrder(reports) {
 		switch {
-		case !s.isOpen(channel): // A MsgClose has closed it already.
+		case !s.isOpen(channel): // A Close has closed it already.
 		case !report.reported:
 			delete(s.open, channel)
 			rs.closings.closeChannel(channel, notByClient, func() {})

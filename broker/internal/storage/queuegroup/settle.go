@@ -2,6 +2,7 @@ package queuegroup
 
 import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -36,14 +37,14 @@ type settlements struct {
 //
 // An ack may be "dependent": it takes effect only if the earlier ops of its submission succeed. So NoteSettled leaves
 // its messages with their channel until the ack is applied, and a resuming session reports them as unacked.
-func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
+func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) {
 	st.forecaster.extend(from, m)
 	if !from.Ready() {
 		// The session is resuming. seq is the number of its last applied submission.
-		if seq, _, _ := st.replica.State.Session(from.ID()); m.SubmittedSeq() <= seq {
+		if seq, _, _ := st.replica.State.Session(from.ID()); m.Seq <= seq {
 			return
 		}
-		st.replica.Dispatcher.Resubmitted(m.SubmittedOps())
+		st.replica.Dispatcher.Resubmitted(m.Ops)
 	}
 	for i, s := range m.Settlements {
 		if s.Dependent {
@@ -72,7 +73,7 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *gateway.Message) {
 
 // requeueUnwritten handles requeued no-ack deliveries that were never written to the client's socket. The dispatcher
 // doesn't track no-ack deliveries, so the consumers' records must supply them.
-func (st *settlements) requeueUnwritten(s gateway.Settlement) {
+func (st *settlements) requeueUnwritten(s groupmsg.Settlement) {
 	for _, c := range st.consumers.byChannel[s.Channel] {
 		if !c.NoAck || c.Queue != s.Queue || c.unwritten.Empty() {
 			continue
@@ -86,7 +87,7 @@ func (st *settlements) requeueUnwritten(s gateway.Settlement) {
 
 // AwaitRequeued pauses the consumers of each channel that requeues messages in m, until the requeue
 // is applied. It is called when m is submitted.
-func (st *settlements) AwaitRequeued(m *gateway.Message) {
+func (st *settlements) AwaitRequeued(m *groupmsg.Submit) {
 	if st.replica.Dispatcher == nil {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -15,7 +16,7 @@ type settleTest struct {
 	t       *testing.T
 	group   groupUnderTest
 	gateway *gateway.Client
-	sent    []*gateway.Message
+	sent    []groupmsg.Message
 	got     []queue.Delivery
 }
 
@@ -24,8 +25,8 @@ func newSettleTest(t *testing.T) *settleTest {
 	s := &settleTest{t: t}
 	s.group = newGroupUnderTest(t, id, raftgroup.Config{})
 	s.gateway = gateway.NewClient(gateway.Config{Group: id, Session: 1, Voters: 1})
-	s.gateway.Remote = link(func(m *gateway.Message) bool {
-		parsed, err := gateway.ParseMessage(m.Append(nil))
+	s.gateway.Remote = link(func(m groupmsg.Message) bool {
+		parsed, err := groupmsg.Parse(m.Append(nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,7 +48,7 @@ func (s *settleTest) play() {
 // arrive passes the gateway's next n messages to the leader.
 func (s *settleTest) arrive(n int) {
 	for _, m := range s.sent[:n] {
-		s.group.Receive("b2", func(m *gateway.Message) bool {
+		s.group.Receive("b2", func(m groupmsg.Message) bool {
 			s.gateway.Receive("b1", m)
 			return true
 		}, m)
@@ -77,7 +78,7 @@ func TestMessageAckedByDyingBrokerIsSettledOrRequeued(t *testing.T) {
 		s := newSettleTest(t)
 		s.deliverOne(queue.Consumer{ID: 1, Channel: holder, Queue: q, MaxUnwritten: 10})
 		one := []entry.Range{{First: s.got[0].Message, Last: s.got[0].Message}}
-		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendSettle(raftgroup.TakeOps(), q, one), Settlements: []groupmsg.Settlement{{Channel: holder, Queue: q, Ranges: one, Requeued: false}}})
 		if arrived > len(s.sent) {
 			return
 		}
@@ -102,7 +103,7 @@ func TestLateRequeueSkipsAckedMessages(t *testing.T) {
 		if !noAck {
 			s.group.Replica.Dispatcher.Settle(1, q, one) // The ack's op is still pending.
 		}
-		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendRequeue(raftgroup.TakeOps(), q, one), Settlements: []gateway.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
+		s.gateway.Submit(&gateway.Submission{Ops: queue.AppendRequeue(raftgroup.TakeOps(), q, one), Settlements: []groupmsg.Settlement{{Channel: 9, Queue: q, Ranges: one, Requeued: true}}})
 		s.arrive(len(s.sent))
 		if ready := s.group.Replica.Dispatcher.Ready(q); ready != 0 {
 			t.Errorf("with no-ack %v: %d messages are ready, want 0", noAck, ready)

@@ -4,7 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -91,23 +91,42 @@ func (s *streams) proposeTrim() {
 	}
 }
 
-// serveStream answers a gateway.MsgStream.
-func (s *streams) serveStream(m *gateway.Message, reply func(*gateway.Message)) {
-	info, there := s.replica.State.Streams().Info(m.Queue, m.StreamName())
-	since, searches := m.StreamSearch()
-	switch {
-	case !there:
-		reply(gateway.NewReply(queue.ErrNoQueue))
-	case m.AsksForNames():
-		reply(gateway.NewNamesReply(info, s.replica.State.Streams().Names(m.Queue)))
-	case searches:
-		// The search needs the present on both clocks, to allow for a wall clock that has stepped back.
-		now := time.Duration(s.replica.Time())
-		wall := now + s.skew()
-		reply(gateway.NewSearchReply(s.replica.State.Streams().Search(m.Queue, since, wall.Milliseconds(), now.Milliseconds())))
-	default:
-		reply(gateway.NewStreamReply(info))
+// describe answers a DescribeStream.
+func (s *streams) describe(m groupmsg.DescribeStream) *groupmsg.Reply {
+	info, there := s.replica.State.Streams().Info(m.Queue, m.Name)
+	if !there {
+		return groupmsg.NewReply(queue.ErrNoQueue)
 	}
+	return groupmsg.Stream{Info: info}.Reply()
+}
+
+// listNames answers an AskNames.
+func (s *streams) listNames(m groupmsg.AskNames) *groupmsg.Reply {
+	info, there := s.replica.State.Streams().Info(m.Queue, "")
+	if !there {
+		return groupmsg.NewReply(queue.ErrNoQueue)
+	}
+	return groupmsg.Names{Info: info, All: s.replica.State.Streams().Names(m.Queue)}.Reply()
+}
+
+// search answers a SearchStream.
+func (s *streams) search(m groupmsg.SearchStream) *groupmsg.Reply {
+	if _, there := s.replica.State.Streams().Info(m.Queue, ""); !there {
+		return groupmsg.NewReply(queue.ErrNoQueue)
+	}
+	// The search needs the present on both clocks, to allow for a wall clock that has stepped back.
+	now := time.Duration(s.replica.Time())
+	wall := now + s.skew()
+	offset, chunkTime := s.replica.State.Streams().Search(m.Queue, m.Since, wall.Milliseconds(), now.Milliseconds())
+	return groupmsg.Found{Offset: offset, ChunkTime: chunkTime}.Reply()
+}
+
+// retention tells how close some offsets are to being trimmed.
+func (s *streams) retention(m groupmsg.AskRetention) *groupmsg.Reply {
+	if _, there := s.replica.State.Streams().Info(m.Queue, ""); !there {
+		return groupmsg.NewReply(queue.ErrNoQueue)
+	}
+	return groupmsg.Retention{Used: s.replica.State.Streams().RetentionUsed(m.Queue, m.Offsets, s.replica.Time())}.Reply()
 }
 
 // skew returns how far the date is ahead of the group's clock. A stream's chunks carry the
@@ -166,23 +185,4 @@ func (s *streams) warnOfForgottenOffsets(all []queue.ForgottenOffsets) {
 		s.replica.Loop.Logger().Warn("a stream has too many stored offsets, and forgets the oldest; their readers count as new, and may skip messages",
 			"vhost", info.Settings.Vhost, "queue", info.Settings.Name, "count", len(f.Names), "oldest", f.Names[:min(len(f.Names), logged)])
 	}
-}
-
-// retentionReply tells how close the given offsets are to being trimmed. The leader doesn't confirm its leadership
-// first, because the figures are only for display.
-func (s *streams) retentionReply(q entry.QueueID, offsets []uint64) *gateway.Message {
-	if _, there := s.replica.State.Streams().Info(q, ""); !there {
-		return gateway.NewReply(queue.ErrNoQueue)
-	}
-	return gateway.NewRetentionReply(s.replica.State.Streams().RetentionUsed(q, offsets, s.replica.Time()))
-}
-
-// serveQuestion answers a MsgStream.
-func (s *streams) serveQuestion(from *gateway.Session, m *gateway.Message, reply func(*gateway.Message)) {
-	// This variant asks how soon offsets will be trimmed. That is only for display, so it may be stale.
-	if offsets, asks := m.RetentionQuestion(); asks {
-		reply(s.retentionReply(m.Queue, offsets))
-		return
-	}
-	from.AfterReadIndex(func() { s.serveStream(m, reply) })
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
@@ -24,7 +24,7 @@ type teams struct {
 }
 
 // report records a consumer's state, puts the consumer at its place in its team, and marks the team for passTurns.
-func (t *teams) report(c *consumer, turn gateway.Turn) {
+func (t *teams) report(c *consumer, turn groupmsg.Turn) {
 	if t.members == nil {
 		t.members = make(map[team][]*consumer)
 		t.changed = make(map[team]struct{})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/queue"
@@ -32,7 +33,7 @@ type turns struct {
 
 // reportTurn handles a gateway's report of a consumer's state. The gateway sends one when the consumer joins its team,
 // when it has stopped reading, and when the session resumes. c is nil if the consumer is gone.
-func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
+func (ts *turns) reportTurn(c *consumer, turn groupmsg.Turn) {
 	if c == nil {
 		return
 	}
@@ -52,7 +53,7 @@ func (ts *turns) reportTurn(c *consumer, turn gateway.Turn) {
 // offset is stored, and the stream ignores offsets with an old epoch.
 func (ts *turns) cancelReplaced(c *consumer) {
 	ts.detach(c.ID, byClient, func() {})
-	c.session.gateway.Send(gateway.NewCancelled(c.ID))
+	c.session.gateway.Send(groupmsg.Cancelled{Consumer: c.ID})
 }
 
 // epochOf returns the epoch of a team's latest turn.
@@ -110,7 +111,7 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 	case active == chosen:
 		return true
 	case active != nil:
-		return active.tellTurn(gateway.Turn{Active: false})
+		return active.tellTurn(groupmsg.Turn{Active: false})
 	case ts.areHeld() || ts.consumers.teams.beginning[key]:
 		return false
 	}
@@ -120,7 +121,7 @@ func (ts *turns) passTurn(key team, members []*consumer) (done bool) {
 		ts.beginTurn(key, chosen)
 		return false
 	}
-	if !chosen.tellTurn(gateway.Turn{Active: true, Epoch: epoch}) {
+	if !chosen.tellTurn(groupmsg.Turn{Active: true, Epoch: epoch}) {
 		return false
 	}
 	chosen.turn.Active, chosen.turn.Epoch = true, epoch
@@ -154,11 +155,11 @@ func (ts *turns) grantTurn(key team, c *consumer) {
 
 // tellTurn tells a consumer to start or to stop. It sends nothing while the gateway resumes, because
 // a report that is still on its way would undo the change.
-func (c *consumer) tellTurn(turn gateway.Turn) (sent bool) {
+func (c *consumer) tellTurn(turn groupmsg.Turn) (sent bool) {
 	to := c.session.gateway
 	if !to.Ready() || !to.Served() {
 		return false
 	}
-	to.Send(gateway.NewTurn(c.ID, turn))
+	to.Send(groupmsg.SetTurn{Consumer: c.ID, Turn: turn})
 	return true
 }

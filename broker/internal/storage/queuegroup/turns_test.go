@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
@@ -19,7 +20,7 @@ func (p *peerUnderTest) takeTurns(id queue.ConsumerID) {
 func ofTheStream(c *queue.Consumer) { c.Queue = 9 }
 
 func (p *peerUnderTest) takeTurnsAt(id queue.ConsumerID, partition uint64) {
-	p.TakeTurns(id, gateway.Turn{Name: "n", Partition: partition, Joined: uint64(id)}, func(active bool, _ uint64) {
+	p.TakeTurns(id, groupmsg.Turn{Name: "n", Partition: partition, Joined: uint64(id)}, func(active bool, _ uint64) {
 		p.got = append(p.got, map[bool]string{true: "start", false: "stop"}[active])
 	})
 }

@@ -14,14 +14,14 @@ import (
 //
 //	0 | length uvarint | members | history | state …
 //
-// The length covers the members and the history. The history is absent below format level 6.
-// A checkpoint with any other first byte is from an earlier version, and holds only the state.
+// The length covers the members and the history. The history may be absent. A checkpoint with any other first byte
+// has no head, and holds only the state.
 const membersMark = 0
 
 // maxHeadBytes is a sanity limit on the size of the encoded head.
 const maxHeadBytes = 1 << 20
 
-// Head is the part of a checkpoint that belongs to package replicate. Earlier releases left its fields empty.
+// Head is the part of a checkpoint that belongs to package replicate. Its fields may be empty.
 type Head struct {
 	Members replicate.Members
 	History replicate.History

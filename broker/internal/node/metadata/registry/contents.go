@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -32,9 +33,9 @@ func (c *Contents) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, e
 }
 
 // QueueCounts returns the numbers of q's ready messages and consumers. The error is queue.ErrNoQueue if q's group
-// does not have the queue. The argument r says how exact the counts must be. With gateway.Strict, the leader first
+// does not have the queue. The argument r says how exact the counts must be. With groupmsg.Strict, the leader first
 // confirms its leadership and applies all earlier submissions. Use that if the answer may lead to a deletion.
-func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r gateway.Reading) (ready uint64, consumers int, err error) {
+func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (ready uint64, consumers int, err error) {
 	counts, err := c.countedAs(ctx, q, r)
 	return counts.Ready, counts.Consumers, err
 }
@@ -45,15 +46,15 @@ func (c *Contents) MessageCount(ctx context.Context, q *topology.Queue) (uint64,
 	return counts.Ready + counts.Unacked + counts.Delayed, err
 }
 
-func (c *Contents) counted(ctx context.Context, q *topology.Queue) (gateway.QueueCounts, error) {
-	return c.countedAs(ctx, q, gateway.Strict)
+func (c *Contents) counted(ctx context.Context, q *topology.Queue) (groupmsg.QueueCounts, error) {
+	return c.countedAs(ctx, q, groupmsg.Strict)
 }
 
-func (c *Contents) countedAs(ctx context.Context, q *topology.Queue, r gateway.Reading) (gateway.QueueCounts, error) {
+func (c *Contents) countedAs(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (groupmsg.QueueCounts, error) {
 	q = current(c.topology, q)
 	g := c.gateways.Get(q.Group)
 	if g == nil {
-		return gateway.QueueCounts{}, nil
+		return groupmsg.QueueCounts{}, nil
 	}
 	return g.Requests.CountAs(ctx, q.ID, r)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -78,11 +79,11 @@ func (d *Deleter) deleteFrom(ctx context.Context, q *topology.Queue, ifUnused, i
 	}
 	ready, err := d.gateways.Get(q.Group).Requests.Delete(ctx, q.ID, ifUnused, ifEmpty)
 	switch {
-	case errors.Is(err, gateway.ErrInUse):
+	case errors.Is(err, groupmsg.ErrInUse):
 		return 0, topology.QueueInUse(q.Vhost, q.Name)
-	case errors.Is(err, gateway.ErrNotEmpty):
+	case errors.Is(err, groupmsg.ErrNotEmpty):
 		return 0, topology.QueueNotEmpty(q.Vhost, q.Name)
-	case errors.Is(err, gateway.ErrDeadLettering):
+	case errors.Is(err, groupmsg.ErrDeadLettering):
 		return 0, amqp.PreconditionFailed("queue '%s' in vhost '%s' has dead letters that wait for their targets", q.Name, q.Vhost)
 	case err != nil:
 		return 0, err

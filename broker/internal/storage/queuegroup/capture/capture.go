@@ -10,7 +10,7 @@
 // A relocation copies a queue's messages to the new group, and then removes them from the old one. A backup captures
 // the old group first, so that each message in transit is in at least one capture, and the older messages come first.
 // If two groups exchange queues, neither group can go first. The backup then captures each in two parts
-// (gateway.BacklogPart): first the queues that are leaving it, and then the rest.
+// (groupmsg.BacklogPart): first the queues that are leaving it, and then the rest.
 package capture
 
 import (
@@ -18,7 +18,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -31,7 +31,7 @@ var ErrCapturing = errors.New("broker: another backup is under way")
 // Set owns a group's open captures, and the log entries that they hold.
 type Set struct {
 	replica *replica.Replica
-	// A hold is the set of entries that one capture keeps. A backup may have a capture of each gateway.BacklogPart
+	// A hold is the set of entries that one capture keeps. A backup may have a capture of each groupmsg.BacklogPart
 	// open at once, so there are two.
 	leaving, rest hold
 	// followers holds the captures that still take in new messages. The group's loop owns this field.
@@ -70,7 +70,7 @@ type Capture struct {
 // nil selects all. Safe from any goroutine.
 //
 // Errors: ErrCapturing, or an error of raftgroup.Ask.
-func (s *Set) Open(ctx context.Context, part gateway.BacklogPart, keep func(*queue.Settings) bool) (*Capture, error) {
+func (s *Set) Open(ctx context.Context, part groupmsg.BacklogPart, keep func(*queue.Settings) bool) (*Capture, error) {
 	c := &Capture{set: s, hold: &s.rest}
 	if part.OnlyLeaving {
 		c.hold = &s.leaving

@@ -1,7 +1,7 @@
 package counting
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -48,12 +48,12 @@ func (c *Changes) applied(fx *queue.Effects) {
 
 // Since lists the queues that have changed after the answer with the given cursor.
 // If the cursor is too old or from another term, the answer says that all queues may have changed.
-func (c *Changes) Since(cursor gateway.Cursor, term uint64) gateway.Changes {
+func (c *Changes) Since(cursor groupmsg.Cursor, term uint64) groupmsg.Changes {
 	if c.after == nil {
 		c.after = make(map[entry.QueueID]uint64)
 	}
 	c.questions++
-	answer := gateway.Changes{Cursor: gateway.Cursor{Term: term, Question: c.questions}}
+	answer := groupmsg.Changes{Cursor: groupmsg.Cursor{Term: term, Question: c.questions}}
 	// The second condition catches a cursor that this leader has never given out.
 	answer.All = cursor.Term != term || cursor.Question >= c.questions || c.questions-cursor.Question > maxMissedQuestions
 	for q, after := range c.after {

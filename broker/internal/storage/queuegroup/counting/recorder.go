@@ -1,7 +1,7 @@
 package counting
 
 import (
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/queue"
@@ -14,19 +14,19 @@ type Recorder struct {
 
 	// Changes lists the queues whose counts may have changed.
 	Changes   Changes
-	traffic   map[entry.QueueID]*gateway.QueueTraffic
+	traffic   map[entry.QueueID]*groupmsg.QueueTraffic
 	inherited map[entry.QueueID]inheritedTotals // nil at a mirror
 }
 
 // NewRecorder returns a recorder that also adds to the broker's counters.
 func NewRecorder(r *replica.Replica, counters *Counters) *Recorder {
-	return &Recorder{replica: r, counters: counters, traffic: make(map[entry.QueueID]*gateway.QueueTraffic)}
+	return &Recorder{replica: r, counters: counters, traffic: make(map[entry.QueueID]*groupmsg.QueueTraffic)}
 }
 
 // inheritedTotals are a queue's totals at the time when this broker began to lead it.
 type inheritedTotals struct {
 	published uint64
-	traffic   gateway.QueueTraffic
+	traffic   groupmsg.QueueTraffic
 }
 
 // Lead takes over the totals of all queues from former leaders. Only a leader counts, and only in memory. But every
@@ -79,11 +79,11 @@ func (rec *Recorder) inheritTotals(q entry.QueueID) {
 
 // TrafficOf returns a queue's counts for the caller to raise, and marks the queue as changed.
 // If the queue doesn't exist, the counts are not stored.
-func (rec *Recorder) TrafficOf(q entry.QueueID) *gateway.QueueTraffic {
+func (rec *Recorder) TrafficOf(q entry.QueueID) *groupmsg.QueueTraffic {
 	rec.Changes.Note(q)
 	t := rec.traffic[q]
 	if t == nil {
-		t = &gateway.QueueTraffic{}
+		t = &groupmsg.QueueTraffic{}
 		if _, there := rec.replica.State.Queue(q); there {
 			rec.traffic[q] = t
 		}
@@ -93,7 +93,7 @@ func (rec *Recorder) TrafficOf(q entry.QueueID) *gateway.QueueTraffic {
 
 // CountAcked counts the messages of a settlement if it is an ack. Requeues don't count. Nor do rejections and no-ack
 // deliveries, which both have the flag NotByAck.
-func (rec *Recorder) CountAcked(s *gateway.Settlement) {
+func (rec *Recorder) CountAcked(s *groupmsg.Settlement) {
 	if !s.Requeued && !s.NotByAck {
 		rec.TrafficOf(s.Queue).Acked += entry.Count(s.Ranges)
 	}
@@ -132,15 +132,15 @@ func (rec *Recorder) CountConsumerTimeout(q entry.QueueID) {
 }
 
 // Traffic returns a copy of a queue's counts.
-func (rec *Recorder) Traffic(q entry.QueueID) gateway.QueueTraffic {
+func (rec *Recorder) Traffic(q entry.QueueID) groupmsg.QueueTraffic {
 	if t := rec.traffic[q]; t != nil {
 		return *t
 	}
-	return gateway.QueueTraffic{}
+	return groupmsg.QueueTraffic{}
 }
 
 // SubtractInherited removes from c the totals of the queue's former leaders.
-func (rec *Recorder) SubtractInherited(q entry.QueueID, c *gateway.QueueCounts) {
+func (rec *Recorder) SubtractInherited(q entry.QueueID, c *groupmsg.QueueCounts) {
 	inherited := rec.inherited[q]
 	c.Published -= inherited.published
 	former := fieldsOf(&inherited.traffic)

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"sync"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -27,15 +27,15 @@ type Totals struct {
 type total struct {
 	epoch     uint64 // the Epoch of the last reading
 	published uint64
-	traffic   gateway.QueueTraffic
+	traffic   groupmsg.QueueTraffic
 	// offset is added to the leader's counts, which may start below the totals that this broker has shown.
-	offset gateway.QueueTraffic
+	offset groupmsg.QueueTraffic
 }
 
 // Epoch identifies the uninterrupted period in which one leader collected the given counts. The result depends on
 // the group, the term, and c.Number, which changes each time that a relocation brings the queue to the group. The
 // result is 0 for term 0, which means that no leader answered. Epochs are only compared for equality.
-func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
+func Epoch(group entry.GroupID, term uint64, c *groupmsg.QueueCounts) uint64 {
 	if term == 0 {
 		return 0
 	}
@@ -45,7 +45,7 @@ func Epoch(group entry.GroupID, term uint64, c *gateway.QueueCounts) uint64 {
 }
 
 // fieldsOf returns pointers to all counts in t, in a fixed order: the events, and then t's seven own fields.
-func fieldsOf(t *gateway.QueueTraffic) (all [7 + figures.EventCounts]*uint64) {
+func fieldsOf(t *groupmsg.QueueTraffic) (all [7 + figures.EventCounts]*uint64) {
 	events := t.Counts()
 	n := copy(all[:], events[:])
 	copy(all[n:], []*uint64{&t.Delivered, &t.DeliveredNoAck, &t.Redelivered, &t.Got, &t.Acked, &t.GotNoAck, &t.GotNothing})
@@ -55,7 +55,7 @@ func fieldsOf(t *gateway.QueueTraffic) (all [7 + figures.EventCounts]*uint64) {
 // Record stores a queue's counts from the given Epoch, and replaces the totals in c with the values
 // to display. No count is lost between two calls with the same epoch. A queue has no record until
 // its first message.
-func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) {
+func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *groupmsg.QueueCounts) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if ts.mu.queues == nil {
@@ -63,7 +63,7 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 	}
 	t := ts.mu.queues[q]
 	if t == nil {
-		if c.Published == 0 && c.QueueTraffic == (gateway.QueueTraffic{}) {
+		if c.Published == 0 && c.QueueTraffic == (groupmsg.QueueTraffic{}) {
 			return
 		}
 		t = &total{}
@@ -79,7 +79,7 @@ func (ts *Totals) Record(q entry.QueueID, epoch uint64, c *gateway.QueueCounts) 
 // update computes the totals from a leader's counts. In a new epoch, the leader may start below the totals that this
 // broker has shown. The difference then becomes the offset, so that the totals keep rising from where they were. If
 // this broker has shown 100 and the new leader reports 90, the offset is 10, and a later 95 is shown as 105.
-func (t *total) update(epoch uint64, counted *gateway.QueueTraffic) {
+func (t *total) update(epoch uint64, counted *groupmsg.QueueTraffic) {
 	isNewEpoch := epoch != t.epoch
 	t.epoch = epoch
 	shown, offset := fieldsOf(&t.traffic), fieldsOf(&t.offset)
@@ -99,7 +99,7 @@ func (ts *Totals) has(q entry.QueueID) bool {
 }
 
 // raise brings a new leader's counts up to the recorded totals.
-func (ts *Totals) raise(q entry.QueueID, counted *gateway.QueueTraffic) {
+func (ts *Totals) raise(q entry.QueueID, counted *groupmsg.QueueTraffic) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if t := ts.mu.queues[q]; t != nil {

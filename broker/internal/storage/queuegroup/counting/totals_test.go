@@ -3,7 +3,7 @@ package counting
 import (
 	"testing"
 
-	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -12,7 +12,7 @@ import (
 // Refused messages, and delayed ones that were purged, never count as published.
 func TestTotalsKeepTheRemovalsOfAQueueWithoutPublishes(t *testing.T) {
 	var totals Totals
-	var before, after gateway.QueueCounts
+	var before, after groupmsg.QueueCounts
 	before.Removed[figures.Refused] = 10
 	totals.Record(1, 1, &before)
 	totals.Record(1, 2, &after)
@@ -38,15 +38,15 @@ func TestTotalsNeverFall(t *testing.T) {
 		{"another group has the same term", 2, 3, 0, 140},
 		{"the new group counts 7 more", 2, 3, 7, 147},
 	} {
-		c := gateway.QueueCounts{Published: step.acked, QueueTraffic: gateway.QueueTraffic{Acked: step.acked}}
+		c := groupmsg.QueueCounts{Published: step.acked, QueueTraffic: groupmsg.QueueTraffic{Acked: step.acked}}
 		totals.Record(1, Epoch(step.group, step.term, &c), &c)
 		if c.Acked != step.want {
 			t.Errorf("%s: the total of acks is %d, want %d", step.name, c.Acked, step.want)
 		}
 	}
-	totals.Record(2, 1, &gateway.QueueCounts{Published: 1})
+	totals.Record(2, 1, &groupmsg.QueueCounts{Published: 1})
 	totals.KeepOnly([]*topology.Queue{{ID: 2}})
-	totals.Record(3, 1, &gateway.QueueCounts{}) // Queue 3 never had a message.
+	totals.Record(3, 1, &groupmsg.QueueCounts{}) // Queue 3 never had a message.
 	if len(totals.mu.queues) != 1 || totals.mu.queues[2] == nil {
 		t.Errorf("the records are %v, want only queue 2", totals.mu.queues)
 	}

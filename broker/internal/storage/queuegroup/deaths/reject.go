@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/idset"
@@ -40,12 +41,12 @@ func (r *Rejections) Follow() { r.late = nil }
 // callback when they are dead-lettered. If the dead letters must wait for memory or disk space, it calls the
 // callback as soon as their deaths are in the log. After the callback, this group delivers none of the messages
 // again.
-func (r *Rejections) Reject(from *gateway.Session, m *gateway.Message, done func()) {
+func (r *Rejections) Reject(from *gateway.Session, m groupmsg.DeadLetter, done func()) {
 	q, answer := m.Queue, from.IfServed(done)
-	held := r.replica.Dispatcher.Reject(m.Channel, q, m.Ranges)
-	holdsAll := len(held) > 0 && entry.Count(held) == entry.Count(m.Ranges)
+	held := r.replica.Dispatcher.Reject(m.Channel, q, m.Messages)
+	holdsAll := len(held) > 0 && entry.Count(held) == entry.Count(m.Messages)
 	if !holdsAll {
-		r.beginLate(&lateRejection{from: from, queue: q, ranges: m.Ranges, answer: answer}, m.Channel, held)
+		r.beginLate(&lateRejection{from: from, queue: q, ranges: m.Messages, answer: answer}, m.Channel, held)
 		return
 	}
 	r.tracker.deadLetter(q, queue.Rejected, m.Channel, held)

@@ -1,6 +1,7 @@
-package gateway
+package groupmsg
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -68,7 +69,6 @@ func (c *QueueCounts) fields() [countFields]any {
 		&c.ExtraMemory, &c.FirstOffset, &c.Segments,
 		&c.GotNothing, &c.DeduplicationKeys,
 		(*uint64)(&c.WaitsFor),
-		// Release 0.7.0 lacks these:
 		&c.SkippedOffsets, &removed[figures.Damaged],
 	}
 }
@@ -100,19 +100,14 @@ func decodeCount(field any, n uint64) {
 	}
 }
 
-// NewCount asks for a queue's counts. The counts reflect all earlier submissions: see
-// Session.AfterReadIndex.
-func NewCount(q entry.QueueID) *Message {
-	return &Message{Kind: MsgCount, Queue: q, numbers: []uint64{uint64(q)}, m: countFields}
-}
-
 // Reading says what the leader must wait for before it reads a queue's counts. The leader may treat any Reading as
-// Strict. A Reading travels in the bits 1 and 2 of Message.n, because NewCountNow uses bit 0.
+// Strict.
 type Reading uint64
 
+// The values are the flags 1 and 2 of a frame. Flag 0 marks a CountNow.
 const (
-	// Strict makes the leader confirm its leadership and apply all earlier submissions. NewCount asks for that. Use
-	// it for every answer that may lead to a deletion.
+	// Strict makes the leader confirm its leadership and apply all earlier submissions. Use it for every answer that
+	// may lead to a deletion.
 	Strict Reading = 0
 	// Leased lets the leader rely on its read lease. The counts still reflect all earlier submissions.
 	Leased Reading = 1 << 1
@@ -121,56 +116,112 @@ const (
 	Forecast Reading = Leased | 1<<2
 )
 
-// NewCountAs is like NewCount, with the given reading.
-func NewCountAs(q entry.QueueID, r Reading) *Message {
-	m := NewCount(q)
-	m.n = uint64(r)
-	return m
+// Count asks for a queue's counts, which reflect all earlier submissions.
+type Count struct {
+	Queue   entry.QueueID
+	Reading Reading
+
+	known uint64 // how many of a queue's values another broker knows; 0 for countFields
 }
 
-// Reading returns the reading of a MsgCount. Forecast includes the bit of Leased, so it serves as the mask.
-func (m *Message) Reading() Reading { return Reading(m.n) & Forecast }
+// CountNow asks for the counts of queues as the leader has them now. Unlike Count, it waits for nothing, so the counts
+// may be stale. It is meant for monitoring.
+type CountNow struct {
+	Queues []entry.QueueID
 
-// NewCountNow asks for the counts of queues as the leader has them now. Unlike NewCount, it waits for nothing, so
-// the counts may be stale. It is meant for monitoring.
-func NewCountNow(queues ...entry.QueueID) *Message {
-	return &Message{Kind: MsgCount, numbers: convert[uint64](queues), n: flagBits(true), m: countFields}
+	known uint64 // as in Count
 }
 
-// IsCountNow reports whether m was created by NewCountNow.
-func (m *Message) IsCountNow() bool { return m.Kind == MsgCount && m.flag(0) }
+func (c Count) frame() frame {
+	return frame{kind: kindCount, queue: c.Queue, numbers: []uint64{uint64(c.Queue)}, n: uint64(c.Reading), m: cmp.Or(c.known, countFields)}
+}
 
-// NewCountReply returns the reply to a MsgCount. The error is nil or queue.ErrNoQueue.
-func NewCountReply(request *Message, count func(entry.QueueID) QueueCounts, err error) *Message {
-	m := NewReply(err)
-	// request.m is the number of values that the sender knows for each queue.
-	perQueue := min(request.m, countFields)
-	m.numbers = slices.Grow(m.numbers, len(request.numbers)*int(perQueue))
-	for _, q := range request.Queues() {
-		c := count(q)
-		all := c.fields()
-		for _, field := range all[:perQueue] {
-			m.numbers = append(m.numbers, encodeCount(field))
-		}
+func (c CountNow) frame() frame {
+	return frame{kind: kindCount, numbers: convert[uint64](c.Queues), n: flagBits(true), m: cmp.Or(c.known, countFields)}
+}
+
+func (f *frame) count() Body {
+	if f.flag(0) {
+		return CountNow{Queues: convert[entry.QueueID](f.numbers), known: f.m}
 	}
-	return m
+	return Count{Queue: f.queue, Reading: Reading(f.n) & Forecast, known: f.m}
 }
 
-// Counts reads the reply to a MsgCount into the given slice, which has an element for each queue.
-// The values that an older leader does not know are 0.
-func (m *Message) Counts(counts []QueueCounts) error {
+// Answer returns the reply with a queue's counts. The error is nil or queue.ErrNoQueue.
+func (c Count) Answer(counts QueueCounts, err error) *Reply {
+	r := NewReply(err)
+	r.packed.numbers = counts.appendFields(nil, sharedFields(c.known))
+	return r
+}
+
+// Answer returns the reply with the counts that the callback gives for each queue.
+func (c CountNow) Answer(count func(entry.QueueID) QueueCounts) *Reply {
+	perQueue := sharedFields(c.known)
+	numbers := make([]uint64, 0, len(c.Queues)*perQueue)
+	for _, q := range c.Queues {
+		counts := count(q)
+		numbers = counts.appendFields(numbers, perQueue)
+	}
+	return &Reply{frame{numbers: numbers}}
+}
+
+// sharedFields returns how many of a queue's values both this broker and the asking one know.
+func sharedFields(known uint64) int { return int(min(cmp.Or(known, countFields), countFields)) }
+
+// appendFields appends the first n values.
+func (c *QueueCounts) appendFields(numbers []uint64, n int) []uint64 {
+	numbers = slices.Grow(numbers, n)
+	all := c.fields()
+	for _, field := range all[:n] {
+		numbers = append(numbers, encodeCount(field))
+	}
+	return numbers
+}
+
+// Counts reads the reply to a Count or CountNow into the given slice, which has an element for each queue.
+// The values that the leader does not know are 0.
+func (r *Reply) Counts(counts []QueueCounts) error {
+	numbers := r.packed.numbers
 	// The reply doesn't say how many values it has for each queue, so derive that from its length.
-	perQueue := max(len(m.numbers)/max(len(counts), 1), 1)
-	if len(m.numbers) != perQueue*len(counts) {
-		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(m.numbers), len(counts))
+	perQueue := max(len(numbers)/max(len(counts), 1), 1)
+	if len(numbers) != perQueue*len(counts) {
+		return fmt.Errorf("%w: got %d counts for %d queues", ErrMalformed, len(numbers), len(counts))
 	}
 	for i := range counts {
 		c := &counts[i]
 		*c = QueueCounts{}
 		all := c.fields()
 		for at, field := range all[:min(perQueue, countFields)] {
-			decodeCount(field, m.numbers[i*perQueue+at])
+			decodeCount(field, numbers[i*perQueue+at])
 		}
 	}
 	return nil
+}
+
+// Cursor identifies a leader's answer to an AskChanges. Term is the leader's term, and Question is the call's number
+// among the AskChanges of that term. The zero value stands for no earlier answer.
+type Cursor struct{ Term, Question uint64 }
+
+func (f *frame) cursor() Cursor { return Cursor{Term: f.seq, Question: f.m} }
+
+// AskChanges asks which queues have changed since an earlier answer. Monitoring uses it to skip the idle queues.
+type AskChanges struct{ Since Cursor }
+
+func (a AskChanges) frame() frame {
+	return frame{kind: kindChanges, seq: a.Since.Term, m: a.Since.Question}
+}
+
+// Changes answers an AskChanges with the queues whose counts may have changed.
+type Changes struct {
+	Cursor Cursor
+	All    bool // any queue may have changed, so Queues is empty
+	Queues []entry.QueueID
+}
+
+func (c Changes) Reply() *Reply {
+	return &Reply{frame{seq: c.Cursor.Term, m: c.Cursor.Question, n: flagBits(c.All), numbers: convert[uint64](c.Queues)}}
+}
+
+func (r *Reply) Changes() Changes {
+	return Changes{Cursor: r.packed.cursor(), All: r.packed.flag(0), Queues: convert[entry.QueueID](r.packed.numbers)}
 }
