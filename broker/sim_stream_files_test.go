@@ -66,7 +66,7 @@ func (b *simBroker) streamFiles(id entry.GroupID) (paths []string) {
 	for _, stream := range streams {
 		entries, _ := b.files.ReadDir(filepath.Join(group, stream.Name()))
 		for _, e := range entries {
-			if filepath.Ext(e.Name()) != ".sums" { // Replicas have different sums.
+			if filepath.Ext(e.Name()) != ".parity" { // Replicas save it at different times.
 				paths = append(paths, filepath.Join(group, stream.Name(), e.Name()))
 			}
 		}

@@ -30,7 +30,7 @@ func recoverWithoutOldSegments(t *testing.T, change func(directory string)) bt.C
 	directory := streamfiles.Directory(data, bt.FirstGroup)
 	oldest, _ := filepath.Glob(filepath.Join(directory, "*", "*0[01].*"))
 	if len(oldest) != 6 {
-		t.Fatalf("found the files %q, want two segments with their indexes and sums", oldest)
+		t.Fatalf("found the files %q, want two segments with their indexes and parity", oldest)
 	}
 	for _, path := range oldest {
 		bt.Must(t, os.Remove(path))

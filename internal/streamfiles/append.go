@@ -113,7 +113,7 @@ func (c *Copy) writeChunks(job *appendJob) error {
 	if errors.Is(err, ErrNoRoom) {
 		return err
 	}
-	c.sums.add(segmentKey{job.queue, run.Segment}, run)
+	c.parities.add(path, job.segment, run)
 	chunks.Chunk(run.Data).Recycle()
 	job.run.Data = nil // The writer keeps the job until its whole list is done, and must not keep the buffer alive.
 

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/base/longlock"
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
@@ -70,7 +71,7 @@ type Copy struct {
 	cancel    context.CancelFunc
 	repairing chan struct{}  // a lock that holds an element during a repair or a catch-up
 	syncing   longlock.Mutex // held during Sync, so that none returns while another still syncs its files
-	sums      sums
+	parities  parities
 
 	isMarked atomic.Bool
 	marking  longlock.Mutex // guards newMark
@@ -129,6 +130,7 @@ func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, erro
 	dir := newDirectory(config)
 	c := &Copy{config: config, dir: dir, reader: newSegmentReader(dir), unsynced: newUnsynced(config), repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
+	c.parities.files = config.Files
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[segmentKey]uint)
 	c.mu.joinable = make(map[entry.QueueID]*appendJob)
@@ -332,9 +334,12 @@ func (c *Copy) wake(q entry.QueueID) {
 // segment that is too short or has a gap.
 func (c *Copy) reset(streams Streams) error {
 	c.setLists(streams)
-	for q, s := range streams {
-		for _, g := range s.Segments {
+	for q, s := range base.InKeyOrder(streams) {
+		for i, g := range s.Segments {
 			key := segmentKey{q, g.First}
+			if i == len(s.Segments)-1 { // The others can't have grown.
+				c.parities.cut(c.dir.path(key), g)
+			}
 			if c.dir.isShort(key, g) || c.dir.hasGapFile(key) {
 				c.suspect(key)
 			}

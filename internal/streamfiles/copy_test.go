@@ -157,7 +157,7 @@ func (b *broker) file(first uint64, suffix string) string {
 func (b *broker) files() (all string) {
 	paths, _ := filepath.Glob(filepath.Join(b.data, "streams", "1", "*", "*"))
 	for _, path := range paths {
-		if filepath.Ext(path) == sumsSuffix { // Replicas have different sums.
+		if filepath.Ext(path) == paritySuffix { // Replicas save their parity at different times.
 			continue
 		}
 		content, _ := os.ReadFile(path)

@@ -10,13 +10,12 @@
 //	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, one after the other
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
 //	DATA/streams/GROUP/QUEUE/FIRST.gap       empty; it exists while the segment has a gap
-//	DATA/streams/GROUP/QUEUE/FIRST.sums      second checksums, with which a flipped bit is corrected (sums.go)
+//	DATA/streams/GROUP/QUEUE/FIRST.parity    restores damaged sectors of the segment (parity.go)
 //	DATA/streams/GROUP/in-use-GROUP-RANDOM   an empty directory that marks the volume (mark.go)
 //	DATA/streams-in-use/in-use-GROUP-RANDOM  the same name again; it says that the mark must exist
 //	DATA/streams/GROUP/catch-up              the checkpoint of the last catch-up, as lines of text
 //
 //	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
-//	sum = first position(4) | position after the last byte(4) | CRC-32C of those bytes(4), all little-endian
 //	catch-up = the checkpoint's log index, then a line "QUEUE FIRST" with each stream's oldest segment
 //
 // QUEUE is the queue's id in hexadecimal, and FIRST is the segment's first offset.
@@ -34,8 +33,9 @@
 // point, and the replay of the log writes the rest again. Sync notices each write that the disk has lost (unsynced.go).
 // Chunks for which the disk has no room wait in memory or in the log, and Sync fails meanwhile (no_room.go).
 //
-// Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another replica.
-// It repairs a flipped bit or a lost file, and fills a new mirror. It also checks each segment once a week.
+// Each read verifies its chunks. One procedure, in repair.go, fetches what is wrong or missing from another replica,
+// or restores it from the parity. It repairs a damaged or lost file, and fills a new mirror. It also checks each segment
+// once a week.
 //
 // # Catching up
 //

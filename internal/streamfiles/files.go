@@ -29,7 +29,7 @@ const (
 )
 
 // suffixes lists the files that a segment can have.
-var suffixes = [...]string{gapSuffix, segmentSuffix, indexSuffix, sumsSuffix}
+var suffixes = [...]string{gapSuffix, segmentSuffix, indexSuffix, paritySuffix}
 
 // segmentKey names a segment by its stream and its first offset.
 type segmentKey struct {
@@ -86,7 +86,6 @@ func (c *Copy) write(q entry.QueueID, run chunks.Run, withChunks bool) error {
 		if err := c.writeAt(path+segmentSuffix, run.Data, run.Position); err != nil {
 			return err
 		}
-		c.sums.add(segmentKey{q, run.Segment}, run)
 	}
 	return c.writeAt(path+indexSuffix, appendRecords(nil, run), run.Slot*recordSize)
 }
@@ -173,7 +172,7 @@ func (c *Copy) syncWritten() error {
 		return earlier
 	}
 	if err == nil {
-		c.sums.save(c.dir)
+		c.parities.save()
 	}
 	return c.fail(err)
 }
@@ -220,6 +219,7 @@ func (c *Copy) removeSegment(key segmentKey) {
 // remove deletes a file or a directory. It only warns of a failure, because the next Open tries again.
 func (c *Copy) remove(path string) {
 	c.unsynced.forget(path) // An open file would keep its space.
+	c.parities.forget(path)
 	if err := c.dir.remove(path); err != nil {
 		c.config.Logger.Warn("can't delete a stream's old file", "err", err)
 	}

@@ -83,7 +83,10 @@ func TestACatchUpCopiesAllButTheGap(t *testing.T) {
 	}{
 		"a message": {func(b *broker) error { b.flip(b.file(6, segmentSuffix), chunkBytes+chunks.HeaderSize); return nil }, 8, 10},
 		"a header":  {func(b *broker) error { b.flip(b.file(6, segmentSuffix), 9); return nil }, 6, 8},
-		"an end":    {func(b *broker) error { return os.Truncate(b.file(6, segmentSuffix), chunkBytes+9) }, 8, 12},
+		"an end": {func(b *broker) error {
+			b.dropParity(b.file(6, segmentSuffix))
+			return os.Truncate(b.file(6, segmentSuffix), chunkBytes+9)
+		}, 8, 12},
 		"a segment": {func(b *broker) error { return os.Remove(b.file(6, segmentSuffix)) }, 6, 12},
 		"both files": {func(b *broker) error {
 			return errors.Join(os.Remove(b.file(0, segmentSuffix)), os.Remove(b.file(0, indexSuffix)))

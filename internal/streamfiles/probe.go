@@ -37,10 +37,22 @@ func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	for _, g := range [...]chunks.Segment{stored, fetching} {
 		// Oldest, the time of the segment's first chunk, tells the stream from an earlier one with the same id.
 		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
-			return c.reader.look(key, g, p.At)
+			return c.answer(key, g, p.At)
 		}
 	}
 	return chunks.Finding{}, errNotReached
+}
+
+// answer is like segmentReader.look, but also finds the chunks that only the parity has.
+func (c *Copy) answer(key segmentKey, g chunks.Segment, at chunks.Edge) (chunks.Finding, error) {
+	found, err := c.reader.look(key, g, at)
+	if len(found.Data) > 0 {
+		return found, err
+	}
+	if corrected := c.parities.correct(c.dir.path(key), g, at); corrected != nil {
+		return chunks.Finding{Data: corrected}, nil
+	}
+	return found, err
 }
 
 // provesLoss reports whether a read has found wrong bytes, or none. After another error, such as too many open

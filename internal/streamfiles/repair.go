@@ -251,6 +251,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			// a deletion of the stream may have removed the directory.
 			return err
 		}
+		c.parities.add(c.dir.path(key), want, run) // An older release's segment gets its parity here.
 		buffer = run.Data
 		q.Offset, q.Hint = run.Tail()
 		if why.reached != nil {
@@ -268,7 +269,7 @@ func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q c
 		return chunks.Finding{Data: run.Data}, failure
 	}
 	at := chunks.Edge{Place: q.Hint, Offset: q.Offset}
-	if corrected := c.correct(key, g, at); corrected != nil {
+	if corrected := c.parities.correct(c.dir.path(key), g, at); corrected != nil {
 		return chunks.Finding{Data: corrected}, nil
 	}
 	// The fetch has failed, so probe all replicas. If the segment has meanwhile left this replica's lists, it was

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,8 +14,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/memdisk"
 )
 
-// flip changes two bits, which no sum can correct.
+// dropParity removes the parity that belongs to a file, so that only a peer can repair it.
+func (b *broker) dropParity(path string) {
+	b.parities.forget(path)
+	b.remove(strings.TrimSuffix(path, segmentSuffix) + paritySuffix)
+}
+
+// flip changes a byte of a file that has no parity.
 func (b *broker) flip(path string, position int) {
+	b.dropParity(path)
 	content, err := os.ReadFile(path)
 	testsupport.Must(b.t, err)
 	content[position] ^= 17
@@ -129,7 +137,7 @@ func TestDamageThatNobodyReadsIsRepairedWithinAWeek(t *testing.T) {
 	})
 }
 
-func TestARepairCorrectsAFlippedBitInEachByte(t *testing.T) {
+func TestARepairRestoresEachByte(t *testing.T) {
 	for _, isSynced := range []bool{false, true} {
 		disk := memdisk.New(1)
 		b := onDisk(t, disk)
@@ -139,7 +147,7 @@ func TestARepairCorrectsAFlippedBitInEachByte(t *testing.T) {
 		}
 		for at := range segmentSlots * chunkBytes {
 			testsupport.Must(t, disk.Damage(b.file(0, segmentSuffix), func(content []byte) []byte {
-				content[at] ^= 1 << (at % 8)
+				content[at] ^= byte(at + 1)
 				return content
 			}))
 			testsupport.Must(t, b.Repair(t.Context(), b.damageAt(uint64(at/chunkBytes*2))))

@@ -68,6 +68,12 @@ type span struct {
 	sum      uint32
 }
 
+// add extends a span by the bytes that follow it.
+func (s *span) add(b []byte) {
+	s.to += int64(len(b))
+	s.sum = crc32.Update(s.sum, castagnoli, b)
+}
+
 // unsynced owns the files and directories that have changed since their last fsync. It is safe for concurrent use, but
 // only one call of sync may run at a time.
 type unsynced struct {

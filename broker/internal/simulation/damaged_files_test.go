@@ -53,7 +53,7 @@ var fileKinds = []fileKind{
 	{"synced end", "log/synced", every},
 	{"stream segments", "streams/*/*/*.segment", every},
 	{"stream indexes", "streams/*/*/*.index", every},
-	{"stream sums", "streams/*/*/*.sums", every},
+	{"stream parity", "streams/*/*/*.parity", every},
 	{"founders", "members", every},
 	{"members", "members.json", every},
 	{"peers", "peers.json", every},

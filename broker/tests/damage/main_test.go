@@ -69,7 +69,7 @@ func disguised(polynomial uint64) harm {
 
 const inLog, inStream = "log/wal/0*", "streams/*/*/*.segment"
 
-// spoil is like spoilWithParity, for a log whose parity is lost, or that release 0.7.0 has written.
+// spoil is like spoilWithParity, for a file whose parity is lost, or that release 0.7.0 has written.
 func spoil(t *testing.T, data, pattern string, message int, h harm) {
 	t.Helper()
 	dropParity(t, data)
@@ -77,8 +77,10 @@ func spoil(t *testing.T, data, pattern string, message int, h harm) {
 }
 
 func dropParity(t *testing.T, data string) {
-	for _, path := range bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "log", "index", "parity-*"))) {
-		bt.Must(t, os.Remove(path))
+	for _, pattern := range []string{"log/index/parity-*", "streams/*/*/*.parity"} {
+		for _, path := range bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, pattern))) {
+			bt.Must(t, os.Remove(path))
+		}
 	}
 }
 

@@ -175,17 +175,11 @@ func TestAnAckAfterALostEntryRemovesNoOtherMessage(t *testing.T) {
 	expect(t, bt.StartIn(t, data), "q", nil, allBut(0, 60))
 }
 
-func TestAStreamsReaderGetsAllSoundRecords(t *testing.T) {
-	for name, h := range map[string]harm{
-		"zeroed sector": zeroSector, "garbage that fools the chunk's checksum": disguised(crc32.IEEE), "garbage that fools the second": disguised(crc32.Castagnoli),
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			data := stoppedWith(t, amqp091.Table{"x-queue-type": "stream"})
-			spoil(t, data, inStream, 60, h)
-			expect(t, bt.StartIn(t, data), "q", amqp091.Table{"x-stream-offset": "first"}, allBut(60))
-		})
-	}
+func TestAStreamWithoutParityLosesOnlyTheDamagedChunk(t *testing.T) {
+	t.Parallel()
+	data := stoppedWith(t, amqp091.Table{"x-queue-type": "stream"})
+	spoil(t, data, inStream, 60, zeroSector)
+	expect(t, bt.StartIn(t, data), "q", amqp091.Table{"x-stream-offset": "first"}, allBut(60))
 }
 
 func TestAQueueMovesWithoutItsDamagedMessages(t *testing.T) {
@@ -209,11 +203,24 @@ func TestAStreamThatWasDeletedAfterTheCheckpointIsNotMissed(t *testing.T) {
 	}
 }
 
-func TestAFlippedBitInAStreamCostsNoMessage(t *testing.T) {
+func TestSmallDamageInAStreamCostsNoMessage(t *testing.T) {
+	for name, h := range map[string]harm{"flipped bit": flipBit, "zeroed sectors and a byte": sectorAndByte, "garbage": disguised(crc32.IEEE)} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			data := stoppedWith(t, amqp091.Table{"x-queue-type": "stream"})
+			spoilWithParity(t, data, inStream, 60, h)
+			expect(t, bt.StartIn(t, data), "q", amqp091.Table{"x-stream-offset": "first"}, allBut())
+		})
+	}
+}
+
+func TestABackupRestoresAStreamsZeroedSector(t *testing.T) {
 	t.Parallel()
 	data := stoppedWith(t, amqp091.Table{"x-queue-type": "stream"})
-	spoil(t, data, inStream, 60, flipBit)
-	expect(t, bt.StartIn(t, data), "q", amqp091.Table{"x-stream-offset": "first"}, allBut())
+	spoilWithParity(t, data, inStream, 60, zeroSector)
+	saved, to := bt.BackupOf(t, bt.StartIn(t, data), ""), bt.StartIn(t, t.TempDir())
+	bt.RestoreTo(t, to, "", saved, 200)
+	expect(t, to, "q", amqp091.Table{"x-stream-offset": "first"}, allBut())
 }
 
 func TestABackupNamesEarlierLosses(t *testing.T) {

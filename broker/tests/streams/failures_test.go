@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
@@ -66,8 +68,10 @@ func TestALoneBrokerRebuildsAnIndexButServesNoDamagedChunk(t *testing.T) {
 		flip(t, path)
 	}
 	readFrom(t, b, 17).expect(17, 199)
+	bt.StopBroker(t, b)
 	flip(t, files(t, data, ".segment")[0])
-	reader := readFrom(t, b, "first")
+	b = bt.StartIn(t, data)
+	reader := read(t, b, 200, amqp091.Table{"x-stream-offset": "first"}) // It reaches the damage without an ack.
 	gap := awaitGap(t, b, "b1")
 	if gap.Last-gap.First >= 5 {
 		t.Fatalf("got %+v, want one chunk of the stream", gap)

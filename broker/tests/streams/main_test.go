@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -81,12 +82,13 @@ func (r reader) expect(first, last int) {
 func files(t *testing.T, data, suffix string) []string {
 	t.Helper()
 	paths := bt.ValueOf[[]string](t)(filepath.Glob(filepath.Join(data, "streams", "*", "*", "*"+suffix)))
-	return slices.DeleteFunc(paths, func(path string) bool { return filepath.Ext(path) == ".sums" }) // Replicas have different sums.
+	return slices.DeleteFunc(paths, func(path string) bool { return filepath.Ext(path) == ".parity" }) // Replicas save it at different times.
 }
 
-// flip changes two bits in the middle of a file. The broker would correct one.
+// flip changes a byte in the middle of a file. It removes a segment's parity, as far as the broker has saved that.
 func flip(t *testing.T, path string) {
 	t.Helper()
+	bt.Must(t, os.RemoveAll(strings.TrimSuffix(path, ".segment")+".parity"))
 	content := bt.ValueOf[[]byte](t)(os.ReadFile(path))
 	content[len(content)/2] ^= 5
 	bt.Must(t, os.WriteFile(path, content, 0o600))

@@ -81,14 +81,15 @@ func TestABackupWithAGapExitsWithAnErrorAndReplacesNoFile(t *testing.T) {
 	data, file := t.TempDir(), filepath.Join(t.TempDir(), "saved")
 	from, api := clitest.StartBrokerIn(t, data)
 	clitest.Shell{URL: from}.Run(t, "", "queue", "declare", "s", "--type", "stream").Want(t, exit.OK)
-	for _, body := range []string{"first", "second", "third"} {
+	second := strings.Repeat("second", 4000) // Damage to all of it is too much for the parity.
+	for _, body := range []string{"first", second, "third"} {
 		clitest.Shell{URL: from}.Run(t, "", "publish", "s", body).Want(t, exit.OK)
 	}
 	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.OK)
 	segments, _ := filepath.Glob(filepath.Join(data, "streams", "*", "*", "*.segment"))
 	content, err := os.ReadFile(segments[0])
 	testsupport.Must(t, err)
-	testsupport.Must(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("second"), []byte("sexond"), 1), 0o600))
+	testsupport.Must(t, os.WriteFile(segments[0], bytes.ReplaceAll(content, []byte("second"), []byte("sexond")), 0o600))
 
 	const gap = `warning: stream "s" in vhost "/" lacks the offsets 1 to 1`
 	clitest.Run(t, "", "backup", file, "--api", api).Want(t, exit.Damaged, gap, file+".with-gaps: 2 messages in 1 queue")

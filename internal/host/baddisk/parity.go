@@ -45,6 +45,21 @@ type Parity struct {
 // Reset begins an empty file, and keeps the buffer. The seed makes the guards useless for any other file.
 func (p *Parity) Reset(seed uint32) { *p = Parity{seed: seed, guards: p.guards[:0]} }
 
+// Resume continues a file from its last stripe, given with its guard. With a nil guard, it continues at the stripe's
+// beginning. It takes over the guard's buffer.
+func (p *Parity) Resume(seed uint32, stripe int64, last []byte) {
+	*p = Parity{seed: seed, length: stripe * StripeBytes}
+	if last != nil {
+		p.length += int64(guard(last).covered())
+	}
+	if p.length%StripeBytes != 0 {
+		p.guards = last
+	}
+}
+
+// Len returns the size of the file so far.
+func (p *Parity) Len() int64 { return p.length }
+
 // Write adds the file's next bytes. It never fails, and allocates only to grow its buffer.
 func (p *Parity) Write(b []byte) (int, error) {
 	for rest := b; len(rest) > 0; {

@@ -203,7 +203,7 @@ func (r *streamRun) compareFiles() error {
 		got, beginnings := "", 0
 		paths, _ := filepath.Glob(filepath.Join(b.Data, "streams", "*", "*", "*"))
 		for _, path := range paths {
-			if filepath.Ext(path) == ".sums" { // Replicas have different sums.
+			if filepath.Ext(path) == ".parity" { // Replicas save it at different times.
 				continue
 			}
 			content, _ := os.ReadFile(path)
