@@ -247,6 +247,10 @@ func (l *steadyLoad) checkPauses(since, limit time.Duration) (errs error) {
 type heapMark struct{ bytes, messages int }
 
 func (r *run) measureHeap() heapMark {
+	for _, h := range r.hosts { // The log never syncs its parity, so the disks keep each version of it.
+		disk, _ := h.now()
+		disk.WriteBack()
+	}
 	runtime.GC()
 	runtime.GC() // A pool's buffers survive one collection.
 	var stats runtime.MemStats

@@ -112,6 +112,15 @@ func (d *Disk) Written() int64 {
 	return d.written
 }
 
+// WriteBack makes everything durable, as a kernel does after a while. That frees the former sectors and the removed
+// files that the disk keeps for LosePower.
+func (d *Disk) WriteBack() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.names.unsynced = nil
+	d.names.top.node().walk(func(n *node) { n.content.unsynced = nil })
+}
+
 // SetSyncTime makes each sync sleep for the time that the function returns, in the bubble of the sync's caller.
 // The disk calls the function under its mutex. Nil makes syncs immediate, as they are on a new disk.
 func (d *Disk) SetSyncTime(duration func() time.Duration) {
