@@ -14,7 +14,6 @@ import (
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
-
 func TestLeaderQuorumConfirmsAndMayLoseUnreplicatedMessages(t *testing.T) {
 	t.Parallel()
 	untilUndisturbed(t, loseUnreplicatedMessage)

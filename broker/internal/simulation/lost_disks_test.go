@@ -174,7 +174,12 @@ func (d *lostDisks) checkReplicas(status *apitypes.Cluster) error {
 }
 
 // checkReports demands that no broker names a queue's leader that its group doesn't have, or lists a promotion twice.
+// A leader may change between two requests, so the reports get a second to agree.
 func (d *lostDisks) checkReports() error {
+	return d.within(time.Second, "true reports", d.compareReports)
+}
+
+func (d *lostDisks) compareReports() error {
 	for _, h := range d.outside(d.lost...) {
 		var status apitypes.Cluster
 		var queues []apitypes.Queue
