@@ -21,6 +21,7 @@ var oldFormats = []struct {
 		tables: []string{"codec.go", "decode.go", "apply.go", "repeat.go", "retry.go", "tail.go"},
 	},
 	{room: "queue", names: []string{"AppendDepart", "AppendRelocated", "AppendDelayedArrived"}},
+	{room: "internal/model/topology", names: []string{"opDeleteVolatile", "deleteVolatile"}, tables: []string{"ops.go"}},
 }
 
 func TestOldOpsStayInTheirFiles(t *testing.T) {

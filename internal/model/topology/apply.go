@@ -225,24 +225,6 @@ func (o unbind) apply(s *State, fx *Effects) OpResult {
 	return OpResult{}
 }
 
-// deleteVolatile deletes a broker's volatile (in-memory) queues, except those declared during the given boot (one
-// run of the broker). No broker writes this op any more, but old logs have it. They must replay identically, so the op
-// covers only the first in-memory group, entry.Volatile. O(queues).
-type deleteVolatile struct {
-	broker string
-	boot   uint64
-}
-
-func (o deleteVolatile) apply(s *State, fx *Effects) OpResult {
-	return s.vhosts.removeQueues(func(yield func(*Queue) bool) {
-		for _, q := range s.registry.byID {
-			if q.inFirstVolatileGroup() && q.Broker == o.broker && q.Boot != o.boot && !yield(q) {
-				return
-			}
-		}
-	}, fx)
-}
-
 // deleteOwned deletes the exclusive queues of one connection.
 type deleteOwned struct{ owner string }
 

@@ -70,23 +70,6 @@ type relocateQueue struct {
 	from, to Home
 }
 
-// apply returns Missing if the queue is gone, if its Home is no longer o.from, or if it has an epoch.
-// From HoldEpochLevel on, the op can only end a relocation that began below that level.
-func (o relocateQueue) apply(s *State, fx *Effects) OpResult {
-	old := s.registry.byID[o.id]
-	if old == nil || old.Home() != o.from || old.Epoch != 0 {
-		return OpResult{Code: Missing}
-	}
-	if s.formatLevel >= HoldEpochLevel && !o.ends() {
-		return OpResult{Code: Missing}
-	}
-	q := *old
-	return s.rehome(old, &q, o.to, fx)
-}
-
-// ends reports whether the op leaves the queue settled in its present group.
-func (o relocateQueue) ends() bool { return o.to == settledIn(o.from.Group) }
-
 // relocationStep is the op for a step of a relocation with an epoch.
 type relocationStep struct {
 	relocateQueue

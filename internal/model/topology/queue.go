@@ -67,11 +67,6 @@ func newPolicies(a *policies.Applied) *atomic.Pointer[policies.Applied] {
 	return p
 }
 
-// inFirstVolatileGroup reports whether the queue is in the memory of broker number 1, whose group for such queues is
-// entry.Volatile. The op deleteVolatile in old logs selects its queues by this test, and must replay identically.
-// InMemory covers the in-memory queues of all brokers.
-func (q *Queue) inFirstVolatileGroup() bool { return q.Group == entry.Volatile }
-
 // QueueType returns the vhost's default queue type. If the vhost has none, the broker's default applies, which the
 // caller passes (or "").
 func (v Vhost) QueueType(brokerDefault string) string {
