@@ -192,7 +192,7 @@ func rebalancingLeft(v *apitypes.Cluster) string {
 // isDrained reports whether a draining broker may be stopped, because it has handed over as many
 // leader roles and replicas as it can.
 func isDrained(v *apitypes.Cluster, b *apitypes.Broker) bool {
-	return b.State == "draining" && !b.Leaves && b.Replicas <= b.ReplicasAhead && b.MayStop && drainedToo(v, b) == ""
+	return b.State == "draining" && !b.Leaves && b.Replicas <= b.ReplicasAhead && b.MayStop
 }
 
 // describeChanges describes the cluster changes in progress, or returns "".

@@ -117,8 +117,7 @@ func brokerWaits(v *apitypes.Cluster, b *apitypes.Broker) string {
 }
 
 // drainedToo checks whether a group's majority would depend on another drained broker once b stops.
-// It returns the name of that other broker, or "". Checking Broker.MayStop isn't enough during an
-// upgrade, because a leader that runs MirrorMQ 0.2.0 counts drained brokers as available.
+// It returns the name of that other broker, or "". Broker.MayStop is then false, but gives no reason.
 func drainedToo(v *apitypes.Cluster, b *apitypes.Broker) string {
 	if b.State != "draining" || b.Leaves || b.Replicas > b.ReplicasAhead {
 		return ""

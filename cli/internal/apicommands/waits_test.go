@@ -64,14 +64,15 @@ func TestASwitchWithALostBrokerAdvisesOnlyWhatWorks(t *testing.T) {
 	}
 }
 
-// The fake API behaves like release 0.2.0: it reports that both drained brokers may be stopped.
 func TestASecondDrainWaitsAndSaysWhy(t *testing.T) {
 	t.Parallel()
 	f := &changingCluster{views: []apitypes.Cluster{threeBrokers("draining")}}
+	b2, b3 := &f.views[0].Brokers[1], &f.views[0].Brokers[2]
+	b2.MayStop, b3.MayStop = false, false
 	p := clitest.Start(t, "drain", "b2", "--api", f.serve(t))
 	p.Stderr.WaitFor(t, "b2 can't be stopped while b3 is drained, since no majority would be left: when b3 is up, mirrormq drain b3 --undo")
 	f.mu.Lock()
-	f.views[0].Brokers[2].State = "active"
+	b3.State, b2.MayStop = "active", true
 	f.mu.Unlock()
 	p.Stderr.WaitFor(t, "b2 may be stopped")
 }

@@ -25,11 +25,10 @@ const fileName = "local-access.json"
 // Access holds the address and credentials of a local broker.
 type Access struct {
 	Broker string `json:"broker"` // its name
-	PID    int    `json:"pid"`    // its process id; 0 if version 0.2.0 wrote the file
+	PID    int    `json:"pid"`    // its process id
 	API    string `json:"api"`    // its URL; "" if it serves no plain HTTP
 	Token  string `json:"token"`
-	// Key is the secret with which the broker proves its identity. The key is never sent. Files from
-	// version 0.2.0 have no key.
+	// Key is the secret with which the broker proves its identity. The key is never sent.
 	Key string `json:"key"`
 	// Node is the name that RabbitMQ's configuration gives the broker, as it is written there, or "".
 	Node string `json:"node,omitempty"`

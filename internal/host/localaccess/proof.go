@@ -50,8 +50,8 @@ func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, proofTime)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
-	if err != nil || a.Key == "" { // A file without a key allows no proof.
-		return conn, err
+	if err != nil {
+		return nil, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	err = a.challenge(conn)
@@ -66,6 +66,9 @@ func (a *Access) Dial(ctx context.Context, network, address string) (net.Conn, e
 }
 
 func (a *Access) challenge(conn net.Conn) error {
+	if a.Key == "" { // Any program could compute the proof.
+		return errNotTheBroker
+	}
 	r, err := http.NewRequest(http.MethodHead, a.API+ProofPath, nil)
 	if err != nil {
 		return err

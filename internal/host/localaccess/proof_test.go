@@ -20,7 +20,7 @@ func TestOnlyTheBrokerCanProveItself(t *testing.T) {
 		want      error
 	}{
 		{"the broker", access.Key, access.Prove, nil},
-		{"a broker of release 0.2.0", "", http.NotFound, nil},
+		{"a file without a key", "", new(Access).Prove, errNotTheBroker},
 		{"another broker", access.Key, New("b1", nil).Prove, errNotTheBroker},
 		{"another program", access.Key, http.NotFound, errNotTheBroker},
 		{"a relay to the broker", access.Key, relay.ServeHTTP, errNotTheBroker},

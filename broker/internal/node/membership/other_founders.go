@@ -34,8 +34,7 @@ func (m *Member) watchFounders(ctx context.Context) {
 // returns false without a clear answer.
 func (m *Member) hasOtherFounders(ctx context.Context, name string) bool {
 	own := m.Layout.Members().Founders
-	// A joinRequest with Founders only asks, and joins nothing. The id noMember keeps old releases from taking it for
-	// a real join.
+	// A joinRequest with Founders only asks, and joins nothing.
 	request, _ := json.Marshal(joinRequest{Name: m.name, Member: noMember, Founders: own}) // It always encodes.
 	reply, err := backbone.AskOnce(ctx, m.Endpoint.Config(), []string{m.Cluster.Roster.Address(name)}, request)
 	if err != nil {

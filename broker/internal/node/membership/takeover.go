@@ -38,7 +38,7 @@ func (m *Member) watchTakeover(ctx context.Context) {
 }
 
 // watchTakeoverByName helps watchTakeover on external NATS, which gives that function's question to a random broker.
-// It can't replace watchTakeover, because a standby of release 0.6.0 gets no question by its name.
+// It can't replace watchTakeover, because the promoted cluster may have gone on without the standby of that name.
 func (m *Member) watchTakeoverByName(ctx context.Context) {
 	for m.Endpoint.Config().NATS != "" && ctx.Err() == nil && base.Await(ctx, m.Cluster.Peers.NextChange, m.missesStandby) == nil {
 		request, _ := json.Marshal(m.removalQuestion()) // It always encodes.
