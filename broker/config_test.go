@@ -6,6 +6,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -23,7 +24,7 @@ func TestFounderKeepsHostNameOrNATAddressWithJoinFlag(t *testing.T) {
 		config := Config{Name: "b1", Data: t.TempDir(), Backbone: c.listens, Join: at}
 		m := placement.NewLayout(placement.LayoutConfig{Self: "b1"}, nil, 1).Members().NextVersion()
 		m.Cluster, m.Brokers[0].Backbone = 1, c.former
-		testsupport.Must(t, datadir.KeepSurvivor(datadir.RealDirectory(config.Data), m))
+		testsupport.Must(t, datadir.KeepSurvivor(datadir.Directory{Files: files.OS, Path: config.Data}, m))
 		if peers, err := config.peers(nil); peers["b1"] != c.want {
 			t.Errorf("listening on %s, formerly at %s: the broker's address is %s (error %v), want %s", c.listens, c.former, peers["b1"], err, c.want)
 		}

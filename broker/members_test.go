@@ -17,6 +17,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
@@ -145,10 +146,10 @@ func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
 	data := c.Configs["b1"].Data
 	found, err := log.Describe(filepath.Join(data, "log"))
 	bt.Must(t, err)
-	layout, err := datadir.ReadSurvivor(datadir.RealDirectory(data), "b1", found.Incarnation, found.Group)
+	layout, err := datadir.ReadSurvivor(datadir.Directory{Files: files.OS, Path: data}, "b1", found.Incarnation, found.Group)
 	bt.Must(t, err)
 	members, err := layout.Survivor("")
-	if err = errors.Join(err, datadir.KeepSurvivor(datadir.RealDirectory(data), members)); err != nil {
+	if err = errors.Join(err, datadir.KeepSurvivor(datadir.Directory{Files: files.OS, Path: data}, members)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)

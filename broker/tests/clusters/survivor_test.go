@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -162,7 +163,7 @@ func TestSurvivorLeadsGroupAfterDroppingItsCopy(t *testing.T) {
 	p.Publish("", "q", "1")
 	p.ExpectAcks(1, 1)
 	c.Stop("b1", "b2", "b3")
-	promises, err := datadir.OpenPromises(datadir.RealDirectory(c.Configs["b1"].Data))
+	promises, err := datadir.OpenPromises(datadir.Directory{Files: files.OS, Path: c.Configs["b1"].Data})
 	if err == nil {
 		err = promises.Keep(1, entry.Position{Term: 100, Index: 1000})
 	}

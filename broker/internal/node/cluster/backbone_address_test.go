@@ -7,6 +7,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
@@ -27,7 +28,7 @@ func TestConfiguredAddressWinsUnlessOutdated(t *testing.T) {
 		{"both brokers are back at their old addresses", "old", "old", "old"},
 	} {
 		b1, err := New(Config{
-			Runtime: base.Runtime{Context: t.Context()}, Layout: placement.NewLayout(config, m, 1), Data: datadir.RealDirectory(t.TempDir()), Given: map[string]string{"b1": c.own, "b2": c.given},
+			Runtime: base.Runtime{Context: t.Context()}, Layout: placement.NewLayout(config, m, 1), Data: datadir.Directory{Files: files.OS, Path: t.TempDir()}, Given: map[string]string{"b1": c.own, "b2": c.given},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +46,7 @@ func TestABrokerFollowsOnlyAnnouncedAddresses(t *testing.T) {
 	m := placement.FoundingMembers(config, 0).NextVersion()
 	m.Member(2).Backbone = "0.0.0.0:6222"
 	b1, err := New(Config{
-		Runtime: base.Runtime{Context: t.Context()}, Layout: placement.NewLayout(config, m, 1), Data: datadir.RealDirectory(t.TempDir()),
+		Runtime: base.Runtime{Context: t.Context()}, Layout: placement.NewLayout(config, m, 1), Data: datadir.Directory{Files: files.OS, Path: t.TempDir()},
 		BackboneSettings: backbone.Config{Peers: map[string]string{"b2": "b2.example:6222"}},
 	})
 	if err != nil {

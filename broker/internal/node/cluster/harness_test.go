@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -57,7 +58,7 @@ func startNetwork(t *testing.T, names ...string) testNetwork {
 					return true
 				},
 			},
-			Layout: placement.NewLayout(placement.LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: datadir.RealDirectory(t.TempDir()), Log: b,
+			Layout: placement.NewLayout(placement.LayoutConfig{Self: name, Cluster: names}, nil, uint64(i+1)), Data: datadir.Directory{Files: files.OS, Path: t.TempDir()}, Log: b,
 			Connect: func(context.Context, backbone.Config) (lanes.Backbone, error) { return testBackbone{b}, nil },
 			Pause:   pause.New(time.Now), Broker: b,
 			AnswerSite: func(from string, _ []byte) []byte { return []byte(from) },

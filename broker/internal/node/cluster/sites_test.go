@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -42,7 +43,7 @@ func TestOnlyAStandbyWithAFullDiskDropsEntriesAndCheckpoints(t *testing.T) {
 		receiver, err := New(Config{
 			Runtime: base.Runtime{Context: t.Context(), Logger: slog.New(slog.NewTextHandler(&logged, nil))},
 			Layout:  placement.NewLayout(placement.LayoutConfig{Self: c.self}, withStandby(t), 1),
-			Data:    datadir.RealDirectory(t.TempDir()), Broker: new(testBroker),
+			Data:    datadir.Directory{Files: files.OS, Path: t.TempDir()}, Broker: new(testBroker),
 		})
 		testsupport.Must(t, err)
 		receiver.Statuses.SetAlarm(c.alarm)

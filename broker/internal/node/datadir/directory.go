@@ -18,9 +18,6 @@ type Directory struct {
 	Path  string
 }
 
-// RealDirectory returns a data directory on the operating system's file system.
-func RealDirectory(path string) Directory { return Directory{files.OS, path} }
-
 func (d Directory) pathOf(name string) string { return filepath.Join(d.Path, name) }
 
 // has reports whether a file exists.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 )
 
 func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
@@ -34,7 +35,7 @@ func TestADataDirectoryKeepsItsGroupsAndCopies(t *testing.T) {
 		{what: "standalone data started with --cluster", file: "alone\ncopies 1\ngroups 1\n", config: placement.LayoutConfig{Cluster: five}, logged: 1, refusal: "the data belong to a standalone broker"},
 		{what: "cluster data started without --cluster", file: "b1\nb2\ncopies 2\ngroups 1\n", logged: 1, refusal: "a cluster of b1, b2: start the broker with that --cluster"},
 	} {
-		data := RealDirectory(t.TempDir())
+		data := Directory{Files: files.OS, Path: t.TempDir()}
 		c.config.Self = "b1"
 		if c.file != "" {
 			if err := os.WriteFile(data.pathOf(membersFile), []byte(c.file), 0o600); err != nil {

@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
 func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
-	data, config := RealDirectory(t.TempDir()), placement.LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 2}
+	data, config := Directory{Files: files.OS, Path: t.TempDir()}, placement.LayoutConfig{Self: "b1", Cluster: []string{"b1", "b2", "b3"}, Groups: 2}
 	logger := slog.New(slog.DiscardHandler)
 	layout, err := OpenLayout(data, config, 5, -1, logger)
 	if err != nil {
@@ -78,7 +79,7 @@ func TestTheMembersAreKeptForTheNextStart(t *testing.T) {
 
 func TestASingleFounderStartsWithItsFlagsAfterAnotherBrokerHasJoined(t *testing.T) {
 	for _, state := range []memberlist.MemberState{memberlist.Standby, memberlist.Active} {
-		data, logger := RealDirectory(t.TempDir()), slog.New(slog.DiscardHandler)
+		data, logger := Directory{Files: files.OS, Path: t.TempDir()}, slog.New(slog.DiscardHandler)
 		layout, err := OpenLayout(data, placement.LayoutConfig{Self: "b1", Cluster: []string{"b1"}, Groups: 2}, 5, -1, logger)
 		testsupport.Must(t, err)
 		members := layout.Align(nil, replicate.Members{}, placement.Announced{Backbones: map[string]string{"b1": "at b1"}}).NextVersion()

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 func TestOnlyAMemberOfAnOlderReleaseMayTalkPlainText(t *testing.T) {
-	data := RealDirectory(t.TempDir())
+	data := Directory{Files: files.OS, Path: t.TempDir()}
 	expect := func(what string, want backbone.Stage) {
 		t.Helper()
 		if got, _ := ReadStage(data); got != want {

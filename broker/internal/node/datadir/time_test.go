@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
@@ -15,7 +16,7 @@ import (
 )
 
 func TestTheTimeIsReadUnlessItIsDamaged(t *testing.T) {
-	data := RealDirectory(t.TempDir())
+	data := Directory{Files: files.OS, Path: t.TempDir()}
 	want := clustertime.Record{Era: 1, Time: 2000, Wall: 3000, Leads: map[entry.GroupID]time.Duration{4: -5}}
 	testsupport.Must(t, WriteTime(data, want))
 	if got, err := ReadTime(data); err != nil || !reflect.DeepEqual(got, want) {

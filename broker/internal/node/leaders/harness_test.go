@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -23,7 +24,7 @@ func (b *testBroker) FormatLevel() uint64 { return b.formatLevel }
 func newBroker(t *testing.T, self string, names ...string) *testBroker {
 	logger := slog.New(slog.DiscardHandler)
 	layout := placement.NewLayout(placement.LayoutConfig{Self: self, Cluster: names}, nil, 1)
-	table, err := peers.OpenTable(layout, datadir.RealDirectory(t.TempDir()), logger)
+	table, err := peers.OpenTable(layout, datadir.Directory{Files: files.OS, Path: t.TempDir()}, logger)
 	testsupport.Must(t, err)
 	for _, name := range names {
 		table.Add(name)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestDataOnVolumesAreSetAside(t *testing.T) {
-	data := datadir.RealDirectory(t.TempDir())
+	data := datadir.Directory{Files: files.OS, Path: t.TempDir()}
 	mounted, linked := filepath.Join(data.Path, "log", "wal"), filepath.Join(data.Path, "streams")
 	testsupport.Must(t, errors.Join(os.MkdirAll(mounted, 0o700), os.Symlink(t.TempDir(), linked)))
 	if err := syscall.Mount("tmpfs", mounted, "tmpfs", 0, "size=1m"); err != nil {

@@ -132,7 +132,7 @@ func TestAPromotedStreamSurvivesAPowerFailure(t *testing.T) {
 func TestAStandbyIsNotRecovered(t *testing.T) {
 	s := &Survivor{data: t.TempDir()}
 	testsupport.Must(t, s.checkRole())
-	testsupport.Must(t, standby.Record{Cut: &entry.Cut{}}.Write(datadir.RealDirectory(s.data)))
+	testsupport.Must(t, standby.Record{Cut: &entry.Cut{}}.Write(datadir.Directory{Files: files.OS, Path: s.data}))
 	if s.checkRole() == nil {
 		t.Error("the data of a standby may be recovered, want a refusal")
 	}
