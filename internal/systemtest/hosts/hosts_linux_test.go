@@ -117,17 +117,10 @@ func start(t *testing.T, brokers int) *bed {
 // startBrokers starts a cluster without queues and clients.
 func (b *bed) startBrokers(config testcluster.Config) {
 	b.t.Helper()
-	config.Binary, config.Dir = systemtest.Binary(b.t), b.t.TempDir()
 	if *watch {
 		config.Log = func(event string) { b.t.Log(event) }
 	}
-	ctx, cancel := context.WithTimeout(b.t.Context(), time.Minute)
-	defer cancel()
-	var err error
-	if b.cluster, err = testcluster.Start(ctx, config); err != nil {
-		b.t.Fatal(err)
-	}
-	b.t.Cleanup(b.cluster.Close)
+	b.cluster = testcluster.SetUp(b.t, config)
 }
 
 func (b *bed) start(config testcluster.Config) {

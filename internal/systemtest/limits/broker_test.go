@@ -13,7 +13,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // broker is a broker process with limited memory.
@@ -33,9 +32,7 @@ func start(t *testing.T, binary string, bytes int64, args ...string) *broker {
 // startCluster is like start for n brokers, each with limits of its own on memory and open files.
 func startCluster(t *testing.T, binary string, n int, bytes int64, files int, args ...string) (brokers []*broker) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
-	defer cancel()
-	cluster, err := launch.StartCluster(ctx, launch.MirrorMQ{Binary: binary}, launch.Config{
+	cluster := systemtest.StartCluster(t, launch.MirrorMQ{Binary: binary}, launch.Config{
 		Dir: t.TempDir(), Args: append([]string{"--disk-free-limit", "1MiB", "--log-level", "warn"}, args...),
 		Enter: func() []string {
 			b := &broker{cage: newCage(t, bytes)}
@@ -43,9 +40,6 @@ func startCluster(t *testing.T, binary string, n int, bytes int64, files int, ar
 			return b.cage.enter(files)
 		},
 	}, n)
-	if err != nil {
-		t.Fatal(err)
-	}
 	for i, b := range brokers {
 		b.Broker = cluster.Brokers[i]
 		b.amqp, b.http = fmt.Sprint("127.0.0.1:", b.Config.AMQPPort), fmt.Sprint("127.0.0.1:", b.Config.HTTPPort)
@@ -54,9 +48,6 @@ func startCluster(t *testing.T, binary string, n int, bytes int64, files int, ar
 		t.Cleanup(func() {
 			if err := errors.Join(b.stop(t), <-watched); err != nil {
 				t.Error(err)
-			}
-			if t.Failed() {
-				t.Logf("the broker's log ends with:\n%s", b.Tail(4096))
 			}
 		})
 	}

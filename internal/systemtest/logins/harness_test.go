@@ -1,7 +1,6 @@
 package logins
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -105,10 +104,7 @@ func start(t *testing.T, program launch.Program, settings string, changes ...fun
 	for _, change := range changes {
 		change(&c)
 	}
-	b, err := launch.Start(t.Context(), program, c)
-	must(t, err)
-	t.Cleanup(func() { _ = b.Stop(context.Background()) }) // The test has its results.
-	return b
+	return systemtest.Start(t, program, c)
 }
 
 func mirrorMQ(t *testing.T) launch.Program { return launch.MirrorMQ{Binary: systemtest.Binary(t)} }

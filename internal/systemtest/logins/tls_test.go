@@ -1,7 +1,6 @@
 package logins
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -160,7 +159,5 @@ func startWithListeners(t *testing.T, program launch.Program, settings string) {
 		must(t, os.WriteFile(filepath.Join(c.Dir, "enabled_plugins"), []byte("[rabbitmq_management,"+strings.Join(c.Plugins, ",")+"]."), 0o600))
 		c.Args = []string{"--rabbitmq-config", c.Dir}
 	}
-	b, err := launch.Start(t.Context(), program, c)
-	must(t, err)
-	t.Cleanup(func() { _ = b.Stop(context.Background()) }) // The test has its results.
+	systemtest.Start(t, program, c)
 }

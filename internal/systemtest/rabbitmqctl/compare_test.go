@@ -82,10 +82,7 @@ func start(t *testing.T, program launch.Program) *side { return startWith(t, pro
 
 func startWith(t *testing.T, program launch.Program, config launch.Config) *side {
 	config.Dir, config.HTTP = t.TempDir(), true
-	ctx, cancel := context.WithTimeout(t.Context(), 2*callTime)
-	defer cancel()
-	b, err := launch.Start(ctx, program, config)
-	must(t, err)
+	b := systemtest.Start(t, program, config)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), callTime)
 		defer cancel()

@@ -59,11 +59,7 @@ func start(t *testing.T, program launch.Program, config launch.Config, enter fun
 		started++
 		return enter(started - 1)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*wait.Patience)
-	defer cancel()
-	running, err := launch.StartCluster(ctx, program, config, brokers)
-	testsupport.Must(t, err)
-	c := &cluster{Cluster: running}
+	c := &cluster{Cluster: systemtest.StartCluster(t, program, config, brokers)}
 	t.Cleanup(func() {
 		for _, disk := range c.disks {
 			disk.Resume() // Otherwise its broker can't be killed.
@@ -71,7 +67,6 @@ func start(t *testing.T, program launch.Program, config launch.Config, enter fun
 		if t.Failed() {
 			c.logOutput(t)
 		}
-		c.Kill()
 	})
 	return c
 }

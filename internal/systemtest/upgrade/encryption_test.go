@@ -22,11 +22,7 @@ func TestAClusterGetsEncryptedBrokerByBroker(t *testing.T) {
 		t.Skip("skipped: needs a release (make upgrade)")
 	}
 	old, today := testcluster.BuildRelease(t, *released), systemtest.Binary(t)
-	c, err := testcluster.Start(t.Context(), testcluster.Config{
-		Binary: old, Dir: t.TempDir(), Brokers: 3, Records: true, Args: []string{"--groups", "2", "--cluster-secret", secret},
-	})
-	testsupport.Must(t, err)
-	t.Cleanup(c.Close)
+	c := testcluster.SetUp(t, testcluster.Config{Binary: old, Brokers: 3, Records: true, Args: []string{"--groups", "2", "--cluster-secret", secret}})
 	load, err := c.StartLoad(t.Context(), testcluster.LoadConfig{
 		Queue: "orders", Arguments: amqp091.Table{"x-queue-type": "quorum"}, Rate: 100, Window: 100, Size: 256, Seed: 1,
 	})

@@ -26,7 +26,6 @@ func TestTwoSitesAreUpgradedBrokerByBroker(t *testing.T) {
 	old, today := testcluster.BuildRelease(t, *released), systemtest.Binary(t)
 	w := &writer{t: t, binary: old, channels: make(map[string]*amqp091.Channel), running: []int{0}}
 	first, own := w.launch(launch.Config{Dir: t.TempDir()}), w.freeAddress()
-	t.Cleanup(first.Kill)
 	w.brokers = &launch.Cluster{Brokers: []*launch.Broker{first}}
 	w.command("cluster", "open", "--backbone", own, "--cluster-secret-file", writeFile(t, secret))
 	q := w.declare("/", "q", arguments{}, nil)

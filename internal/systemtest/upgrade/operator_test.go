@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/freeport"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
+	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
@@ -88,11 +89,7 @@ func (w *writer) freeAddress() string {
 // launch starts one broker of the release.
 func (w *writer) launch(config launch.Config) *launch.Broker {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), wait.Patience)
-	defer cancel()
-	b, err := launch.Start(ctx, launch.MirrorMQ{Binary: w.binary}, config)
-	must(w.t, err)
-	return b
+	return systemtest.Start(w.t, launch.MirrorMQ{Binary: w.binary}, config)
 }
 
 // join starts a broker that joins the cluster at a backbone address.
@@ -101,7 +98,6 @@ func (w *writer) join(name, backbone string) *launch.Broker {
 	b := w.launch(launch.Config{
 		Dir: w.t.TempDir(), Args: []string{"--name", name, "--join", backbone, "--backbone", w.freeAddress(), "--cluster-secret", secret},
 	})
-	w.t.Cleanup(b.Kill)
 	w.command("set", "copies", "2") // There are 2 copies already. The command only waits until the groups have moved.
 	return b
 }

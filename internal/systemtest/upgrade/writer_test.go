@@ -144,19 +144,13 @@ type writer struct {
 
 func newWriter(t *testing.T, brokers int) *writer {
 	w := &writer{t: t, binary: systemtest.Binary(t), dir: t.TempDir(), channels: make(map[string]*amqp091.Channel)}
-	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
-	defer cancel()
 	w.manifest.Definitions, w.manifest.Devices.SwappedDots = definitions, true
 	config := launch.Config{Dir: w.dir, MQTT: true, Stream: true, Args: []string{
 		"--groups", fmt.Sprint(max(brokers, 2)), "--load-definitions", writeFile(t, definitions),
 		"--protocols", "{" + sessionLimit + ": infinity, " + swappedDots + "}",
 	}}
 	w.startRemote()
-	t.Cleanup(func() { w.remote.Kill() })
-	var err error
-	w.brokers, err = launch.StartCluster(ctx, launch.MirrorMQ{Binary: w.binary}, config, brokers)
-	must(t, err)
-	t.Cleanup(func() { w.brokers.Kill() })
+	w.brokers = systemtest.StartCluster(t, launch.MirrorMQ{Binary: w.binary}, config, brokers)
 	for i := range brokers {
 		w.running = append(w.running, i)
 		w.manifest.Brokers = append(w.manifest.Brokers, fmt.Sprintf("b%d", i+1))

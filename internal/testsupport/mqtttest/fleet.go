@@ -7,10 +7,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/testsupport/ledger"
 )
 
 // Fleet is a ring of devices with a ledger. Each device publishes to the next two, at QoS 1 and 2 in turn.
@@ -18,13 +20,12 @@ import (
 type Fleet struct {
 	seed    uint64
 	devices []*Device
+	ledger  ledger.Ledger[string] // has a key for each receiver of a message: see copyFor
 	mu      struct {
 		sync.Mutex
-		acknowledged []map[string]uint64 // the QoS, by sender and payload
-		received     []map[string]int    // the number of deliveries, by receiver and payload
-		latest       []time.Time         // when each device last received a message
-		connections  int
-		problems     []string
+		latest      []time.Time // when each device last received a message
+		connections int
+		problems    []string
 	}
 }
 
@@ -33,17 +34,26 @@ func NewFleet(size int, seed uint64) *Fleet {
 	f := &Fleet{seed: seed}
 	f.mu.latest = make([]time.Time, size)
 	for i := range size {
-		acknowledged, received := map[string]uint64{}, map[string]int{}
-		f.mu.acknowledged, f.mu.received = append(f.mu.acknowledged, acknowledged), append(f.mu.received, received)
 		f.devices = append(f.devices, &Device{
 			Version: uint64(4 + i%2), AtRelease: i%4 < 2, Patience: 2 * time.Second,
-			Connect:      fmt.Sprint("session-expiry=3600 keep-alive=60 client=", i),
-			Filters:      fmt.Sprintf("filter=from/%d:2 filter=from/%d:2", (i+size-1)%size, (i+size-2)%size),
-			Acknowledged: func(p Packet) { f.locked(func() { acknowledged[p.Get("payload")] = p.Number("qos") }) },
-			Deliver:      func(p Packet) { f.locked(func() { received[p.Get("payload")]++; f.mu.latest[i] = time.Now() }) },
+			Connect: fmt.Sprint("session-expiry=3600 keep-alive=60 client=", i),
+			Filters: fmt.Sprintf("filter=from/%d:2 filter=from/%d:2", (i+size-1)%size, (i+size-2)%size),
+			Acknowledged: func(p Packet) {
+				f.ledger.Confirm(copyFor((i+1)%size, p))
+				f.ledger.Confirm(copyFor((i+2)%size, p))
+			},
+			Deliver: func(p Packet) {
+				f.ledger.Deliver(copyFor(i, p), "", false)
+				f.locked(func() { f.mu.latest[i] = time.Now() })
+			},
 		})
 	}
 	return f
+}
+
+// copyFor names one receiver's copy of a message. The name begins with the QoS of its publish, as the payload does.
+func copyFor(receiver int, p Packet) string {
+	return fmt.Sprint(p.Get("payload"), " for device ", receiver)
 }
 
 func (f *Fleet) locked(do func()) {
@@ -101,7 +111,7 @@ func (f *Fleet) Publish(ctx context.Context, rate int) {
 		}
 		for range burst {
 			counts[i]++
-			f.devices[i].Publish(fmt.Sprintf("topic=from/%d qos=%d payload=%[1]d/%[3]d", i, 1+counts[i]%2, counts[i]))
+			f.devices[i].Publish(fmt.Sprintf("topic=from/%d qos=%d payload=qos%[2]d/%[1]d/%[3]d", i, 1+counts[i]%2, counts[i]))
 		}
 	})
 }
@@ -142,22 +152,17 @@ func (f *Fleet) Judge() (summary string, problems []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	problems = slices.Clone(f.mu.problems)
-	messages, repeated := 0, 0
-	for sender, all := range f.mu.acknowledged {
-		messages += len(all)
-		for payload, qos := range all {
-			for _, i := range []int{(sender + 1) % len(f.devices), (sender + 2) % len(f.devices)} {
-				times := f.mu.received[i][payload]
-				repeated += max(times-1, 0)
-				if times == 0 || (times > 1 && qos == 2) {
-					problems = append(problems, fmt.Sprintf("device %d got the message %s of QoS %d %d times", i, payload, qos, times))
-				}
-			}
+	acknowledged, repeated := f.ledger.Select(ledger.Message.IsConfirmed), 0
+	for _, key := range acknowledged {
+		m := f.ledger.Message(key)
+		repeated += m.ExtraCopies()
+		if m.IsLost() || (m.ExtraCopies() > 0 && strings.HasPrefix(key, "qos2")) {
+			problems = append(problems, fmt.Sprintf("the message %s came %d times", key, len(m.Deliveries)))
 		}
 	}
-	if messages == 0 {
+	if len(acknowledged) == 0 {
 		problems = append(problems, "no message was acknowledged, so the run proves nothing")
 	}
 	return fmt.Sprintf("%d devices, %d connections, %d acknowledged messages, %d repeated deliveries, %d problems",
-		len(f.devices), f.mu.connections, messages, repeated, len(problems)), problems[:min(len(problems), 20)]
+		len(f.devices), f.mu.connections, len(acknowledged)/2, repeated, len(problems)), problems[:min(len(problems), 20)]
 }
