@@ -63,7 +63,7 @@ SLOW_TESTS := ./elect ./queue ./log ./internal/backbone ./internal/systemtest/to
 # The suites system, go-install and scenes, and `make check`, run these packages.
 OTHER_TESTS := $(addprefix ./internal/systemtest/,testcluster crashtest upgrade install) ./broker/internal/simulation ./internal/lint/...
 # `make sim` plays these long simulations, with the same seeds and more.
-LONG_SIMULATIONS := SimulatedDevices|SimulatedConsumersTimeOut|SameSeedGivesSameCluster|RemovedWhileItIsPartitioned
+LONG_SIMULATIONS := SimulatedConsumersTimeOut|SameSeedGivesSame|RemovedWhileItIsPartitioned
 # This script makes the compiler and the linker cheaper.
 QUICK_TOOLS := -toolexec "'$(CURDIR)/.ci/compile'"
 

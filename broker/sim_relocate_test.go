@@ -47,14 +47,8 @@ type simObserver struct {
 	p *simProcess
 }
 
-// OnRelocated simulates how a broker's connections react when queues are relocated.
-func (e simObserver) OnRelocated(ctx context.Context, count uint64) {
-	p := e.p
-	if p.broker.life.Ready() { // Only simDevices starts real connections.
-		p.broker.messaging.AwaitFlushed(ctx, count)
-	}
-	p.broker.deadLetters.AwaitRouted()
-}
+// OnRelocated waits only for the dead letters, because these brokers have no connections.
+func (e simObserver) OnRelocated(context.Context, uint64) { e.p.broker.deadLetters.AwaitRouted() }
 
 // keepMoving asks for a move at random intervals of up to d, until the faults end.
 func (s *simulation) keepMoving(d time.Duration) {

@@ -78,7 +78,6 @@ var (
 //	sim_cut_test.go       a run in which one link is cut, and nothing else happens
 //	sim_part_test.go      a run in which a broker is removed while it is partitioned
 //	sim_shovel_test.go    runs without clients, in which the brokers assign and run shovels
-//	sim_device_test.go    runs in which MQTT devices use the real servers
 //	sim_history_test.go   runs in which queues are bound to a recent-history exchange
 //	sim_power_test.go     runs in which a standalone broker loses its power
 //	sim_stream_test.go    runs with streams; sim_stream_files_test.go has their files
