@@ -145,7 +145,9 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 			done += ", and no longer has " + dropped
 		}
 	}
-	defer warnOfOverruling(ctx, c, a, p)
+	set := precedence.Policy{Vhost: p.Vhost, Name: p.Name, Pattern: p.Pattern, Operator: p.Operator, Definition: p.Definition}
+	precedence.AwaitMirroring(ctx, a, set)
+	defer warnOfOverruling(ctx, c, a, set, p.kind())
 	result := policyResult{policy: *p, Queues: []string{}, Exchanges: []string{}}
 	if err := result.findObjects(ctx, a); err != nil { // The policy is set, so the command has not failed.
 		ui.Say(c, "warning: cannot list the objects that the %s applies to: %v", p.kind(), err)
@@ -161,10 +163,10 @@ func policySet(ctx context.Context, c *cli.Context, a *api.Client, p *policy) er
 }
 
 // warnOfOverruling names the queues and exchanges that keep other values than the policy sets.
-func warnOfOverruling(ctx context.Context, c *cli.Context, a *api.Client, p *policy) {
-	lines, err := precedence.Warnings(ctx, a, precedence.Policy{Vhost: p.Vhost, Name: p.Name, Pattern: p.Pattern, Operator: p.Operator, Definition: p.Definition})
+func warnOfOverruling(ctx context.Context, c *cli.Context, a *api.Client, p precedence.Policy, kind argflags.Target) {
+	lines, err := precedence.Warnings(ctx, a, p)
 	if err != nil {
-		ui.Say(c, "warning: cannot tell whether arguments overrule the %s: %v", p.kind(), err)
+		ui.Say(c, "warning: cannot tell whether arguments overrule the %s: %v", kind, err)
 	}
 	for _, line := range lines {
 		ui.Say(c, "warning: %s", line)

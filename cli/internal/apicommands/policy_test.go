@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
 // startShell starts a broker, and returns a function that runs a command line against it.
@@ -194,4 +196,17 @@ func TestCommandsForMessagesTakeAVhost(t *testing.T) {
 	wantField(t, run("purge q --json --vhost a/b,c"), "message_count", "1")
 	run("purge q").Want(t, exit.NotFound)
 	run("purge q --vhost=").Want(t, exit.Usage, "--vhost is empty")
+}
+
+func TestPolicySetWaitsUntilItsQueuesAreMirrored(t *testing.T) {
+	run := startShell(t)
+	_, channel := clitest.Connect(t, os.Getenv("MIRRORMQ_URL"))
+	for _, name := range []string{"jobs.old", "other"} {
+		_, err := channel.QueueDeclare(name, false, false, false, false, nil)
+		testsupport.Must(t, err)
+	}
+	run("policy set ha ^jobs --arg ha-mode=all").Want(t, exit.OK, "it applies to 1 queue (jobs.old)")
+	if shown := run("queue show jobs.old").Want(t, exit.OK).Stdout; !strings.Contains(shown, "ha-mode") {
+		t.Errorf("queue show prints %q, want the policy's ha-mode", shown)
+	}
 }

@@ -150,6 +150,10 @@ func (q *shownQueue) printAttention(out *ui.Lines) {
 	if q.AttentionDetails != nil {
 		findings = *q.AttentionDetails
 	}
+	// The findings come from samples, so they lag behind a new policy.
+	if q.NotMirrored && findingFor(findings, apitypes.ReasonNotMirrored) == nil {
+		findings = append(findings, apitypes.Attention{Reason: apitypes.ReasonNotMirrored, Advice: apitypes.NotMirroredAdvice})
+	}
 	for _, a := range findings {
 		reason := spaced(a.Reason)
 		if a.Reason == apitypes.ReasonWaitsForRoom {

@@ -65,6 +65,8 @@ type statusAnswer struct {
 	LinksDown []apitypes.Link `json:"links_down,omitempty"`
 	// WaitsForRoom is nil unless some queues keep messages for which other queues have no room.
 	WaitsForRoom *apitypes.Attention `json:"waits_for_room,omitempty"`
+	// NotMirrored is nil unless some queues are in one broker's memory, although new ones would be replicated.
+	NotMirrored *apitypes.Attention `json:"not_mirrored,omitempty"`
 	// NotReady says why a broker that has no cluster yet waits, and how to go on.
 	NotReady string `json:"not_ready,omitempty"`
 }
@@ -104,7 +106,9 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	}
 	v.raw.MQTT = fetchMQTT(ctx, a)
 	v.raw.LinksDown = fetchDownLinks(ctx, a)
-	v.raw.WaitsForRoom = findingFor(fetchFindings(ctx, a), apitypes.ReasonWaitsForRoom)
+	findings := fetchFindings(ctx, a)
+	v.raw.WaitsForRoom = findingFor(findings, apitypes.ReasonWaitsForRoom)
+	v.raw.NotMirrored = findingFor(findings, apitypes.ReasonNotMirrored)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new replica.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
@@ -159,6 +163,7 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 		printMQTT(p, ui.StyleOf(w), v.raw.MQTT)
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
 		printFinding(p, ui.StyleOf(w), v.raw.WaitsForRoom)
+		printFinding(p, ui.StyleOf(w), v.raw.NotMirrored)
 		err = p.Err
 	}
 	if err != nil {

@@ -110,6 +110,9 @@ func (v *watchedStatus) alarms() []pictureLine {
 	for _, line := range describeQueues(v.raw.WaitsForRoom, maxWatchedLinks) {
 		alarm("%s", line)
 	}
+	for _, line := range describeQueues(v.raw.NotMirrored, maxWatchedLinks) {
+		alarm("%s", line)
+	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)
 	}

@@ -31,13 +31,17 @@ func findingFor(findings []apitypes.Attention, reason string) *apitypes.Attentio
 	return nil
 }
 
-// describeQueues returns a line for each queue that waits, up to a limit. The finding may be nil.
+// describeQueues returns a line for each queue that waits or is not mirrored, up to a limit. The finding may be nil.
 func describeQueues(finding *apitypes.Attention, limit int) (lines []string) {
 	if finding == nil {
 		return nil
 	}
 	for _, c := range finding.Cases[:min(len(finding.Cases), limit)] {
-		lines = append(lines, ui.VisibleCell(fmt.Sprintf("queue '%s' in vhost '%s' waits for %s", c.Queue, c.Vhost, awaited(c.Cause))))
+		trouble := "waits for " + awaited(c.Cause)
+		if finding.Reason == apitypes.ReasonNotMirrored {
+			trouble = "is not mirrored yet"
+		}
+		lines = append(lines, ui.VisibleCell(fmt.Sprintf("queue '%s' in vhost '%s' %s", c.Queue, c.Vhost, trouble)))
 	}
 	if more := finding.Count - len(lines); more > 0 {
 		lines = append(lines, "… and "+ui.Plural(more, "more queue"))

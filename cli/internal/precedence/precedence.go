@@ -80,7 +80,8 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 	if remedy && !p.Operator { // An operator policy is only meant as an upper bound.
 		lines = append(lines, "to get rid of a queue's argument, "+ReplaceHint)
 	}
-	return lines, nil
+	unmirrored, err := p.mirroringWarnings(ctx, a)
+	return append(lines, unmirrored...), err
 }
 
 // objects returns the policy's queues or exchanges. It asks for none if they have no argument for any of its keys.

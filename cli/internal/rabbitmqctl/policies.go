@@ -54,9 +54,11 @@ func (k policyKind) set(ctx context.Context, x *ctl, args []string) error {
 		"pattern": args[1], "definition": json.RawMessage(args[2]), "priority": n, "apply-to": cmp.Or(x.options["apply-to"], "all"),
 	})
 	if err == nil {
-		x.warnOfOverruling(ctx, precedence.Policy{
+		set := precedence.Policy{
 			Vhost: x.vhost(), Name: args[0], Pattern: args[1], Operator: k == operatorPolicies, Definition: json.RawMessage(args[2]),
-		})
+		}
+		precedence.AwaitMirroring(ctx, x.api, set)
+		x.warnOfOverruling(ctx, set)
 	}
 	return asInvalid(ifNotFound(err, exitUnavailable, "Virtual host %s does not exist", x.vhost()))
 }

@@ -8,6 +8,7 @@ const (
 	ReasonDiscarding     = "discarding"     // rejected, expired or surplus messages reach no dead-letter queue
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
+	ReasonNotMirrored    = "not_mirrored"    // the queue has yet to move out of memory, as its policy says
 	ReasonNearLimit      = "near_limit"      // the queue has reached 90 % of its limit on messages or bytes
 	ReasonUnroutable     = "unroutable"      // the only reason that concerns exchanges
 	ReasonStuckConsumers = "stuck_consumers" // a consumer holds messages, and has long settled none
@@ -21,6 +22,9 @@ const (
 	ReasonWrongClock     = "wrong_clock"   // concerns a broker
 	ReasonOtherCluster   = "other_cluster" // also concerns the cluster
 )
+
+// NotMirroredAdvice tells the operator what to do about a queue with ReasonNotMirrored.
+const NotMirroredAdvice = "The queue is still in one broker's memory, and would be lost with it. It gets mirrored once all brokers are reachable and upgraded, and have room."
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
 type Attention struct {

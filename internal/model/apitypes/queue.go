@@ -76,6 +76,8 @@ type Queue struct {
 	// BrokenExchange is set if the queue's dead-letter exchange is missing or routes nowhere.
 	BrokenExchange  *Case `json:"-"`
 	GetsDeadLetters bool  `json:"-"`
+	// NotMirrored is set if the queue is in one broker's memory, although a new one would be replicated.
+	NotMirrored bool `json:"not_mirrored,omitempty"`
 	// OverflowByPolicy is set if the policy's key "overflow" (in Effective) overrules the queue's own x-overflow.
 	OverflowByPolicy bool `json:"overflow_by_policy,omitempty"`
 	// CountsUnknown is set if the queue's group has no majority, or if no leader confirms that the queue is empty. The API

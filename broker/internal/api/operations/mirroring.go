@@ -11,7 +11,11 @@ import (
 // addMirroring keeps a queue in memory from looking mirrored. It hides the policies' keys for mirroring, and a policy
 // that has no other keys. Such a queue holds replies or a subscription, or has yet to move to a replicated group.
 func addMirroring(shown *apitypes.Queue, q *topology.Queue) {
-	if !q.InMemory() || !q.Policies().Mirrors() {
+	if !q.InMemory() {
+		return
+	}
+	shown.NotMirrored = q.WantsStorage()
+	if !q.Policies().Mirrors() {
 		return
 	}
 	shown.Effective = maps.Clone(shown.Effective)

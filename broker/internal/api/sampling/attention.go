@@ -20,6 +20,7 @@ const (
 	redeliveryLoop
 	stuckConsumers
 	nearLimit
+	notMirrored
 	brokenExchange
 	readerBehind
 	discarding
@@ -31,7 +32,7 @@ const (
 var attentionNames = [...]string{
 	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing,
 	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit,
-	apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind,
+	apitypes.ReasonNotMirrored, apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind,
 	apitypes.ReasonDiscarding, apitypes.ReasonWaitsForRoom, apitypes.ReasonUnavailable,
 }
 
@@ -74,6 +75,9 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	}
 	if q.BrokenExchange != nil {
 		a |= brokenExchange
+	}
+	if q.NotMirrored {
+		a |= notMirrored
 	}
 	if q.Backlog() == 0 && q.Unacked == 0 && q.Delayed == 0 {
 		return a

@@ -39,6 +39,10 @@ var advice = []apitypes.Attention{
 		Advice: "Declare the exchange and bind a queue to it, or correct the name. Until then, dead letters are discarded, or wait with at-least-once.",
 	},
 	{
+		Reason: apitypes.ReasonNotMirrored,
+		Advice: apitypes.NotMirroredAdvice,
+	},
+	{
 		Reason: apitypes.ReasonNearLimit,
 		Advice: "Add consumers or raise the limit. A full queue drops or refuses messages. " +
 			"If the limit is the queue's own argument, no policy can raise it: replace the queue.",

@@ -34,6 +34,7 @@ export type Attention =
   | "damaged"
   | "reader_behind"
   | "broken_dead_letter_exchange"
+  | "not_mirrored"
   | "waits_for_room"
   | "near_limit"
   | "unroutable"
