@@ -159,6 +159,7 @@ func TestAdditionsAndUnbindingsAreCopiedButDeletionsAreNot(t *testing.T) {
 	here.Bind("from here", "k", "x")
 	awaitDefinition(t, s.here, "bindings/%2f/e/amq.topic/q/from%20old/k", 200)
 	awaitDefinition(t, s.here, "policies/%2f/late", 200)
+	awaitDefinition(t, s.here, "permissions/%2f/u", 200) // An export reads the permissions before the policies.
 	awaitDefinition(t, s.old, "bindings/%2f/e/x/q/from%20here/k", 200)
 	if got, want := bt.Request(t, s.here, bt.Guest, "GET", "permissions", "", 200), bt.Request(t, s.old, bt.Guest, "GET", "permissions", "", 200); got != want {
 		t.Errorf("the permissions here are %s, want %s", got, want)
