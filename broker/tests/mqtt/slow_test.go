@@ -38,9 +38,13 @@ func TestWhenMemoryRunsShortThoseFurthestBehindGoFirst(t *testing.T) {
 	for range 10 {
 		p.Publish("qos=1 topic=some" + payload)
 	}
-	for range 250 {
+	for i := range 250 {
 		p.Publish("qos=1 topic=all" + payload)
 		reader.Receive("topic=all")
+		if i%10 == 0 { // It stays ten messages behind. A client that reads nothing for 10 s counts as stuck.
+			behind.Receive("topic=some")
+			p.Publish("qos=1 topic=some" + payload)
+		}
 	}
 	for range 10 {
 		behind.Receive("topic=some")
