@@ -23,7 +23,8 @@ func TestWrongUsageIsExplained(t *testing.T) {
 	for _, c := range []struct{ args, stderr string }{
 		{"publsh q", `no command "publsh"; did you mean "publish"?`},
 		{"zzzzzz", `no command "zzzzzz"`},
-		{"declare qeue q", `did you mean "queue"?`},
+		{"queue declar q", `did you mean "declare"?`},
+		{"declare queue q", "did you mean mirrormq queue declare q?"},
 		{"publish", "publish where?"},
 		{"publish q --nope", "no such flag: --nope"},
 		{"publish q --count x", `--count "x": expected a whole number`},

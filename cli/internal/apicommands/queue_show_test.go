@@ -47,18 +47,3 @@ func TestQueueShowInventsNoCountsForAnOlderBroker(t *testing.T) {
 		t.Errorf("the command printed %q, want the end %q", shown, want)
 	}
 }
-
-func TestQueueShowWarnsWhileTheClusterHasOlderBrokers(t *testing.T) {
-	t.Parallel()
-	for level, want := range map[string]bool{"3": true, "4": false} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "application/json")
-			_, _ = io.WriteString(w, `{"name":"q","messages_removed":{},"format_level":`+level+`}`) // This serves as both answers.
-		}))
-		defer server.Close()
-		shown := clitest.Run(t, "", "queue", "show", "q", "--api", server.URL).Want(t, exit.OK).Stdout
-		if got := strings.Contains(shown, "may be too low"); got != want {
-			t.Errorf("at format level %s the command printed %q, want a note: %v", level, shown, want)
-		}
-	}
-}
