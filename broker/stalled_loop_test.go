@@ -153,3 +153,19 @@ func TestALateBrokerSeesANewBindingWhileAFounderIsAbsent(t *testing.T) {
 		t.Errorf("the format level is %d, want %d", level, topology.LowestLevel)
 	}
 }
+
+// A session that didn't know the packet's id would send the message again with another one, after a crash.
+func TestAMessageOfQoS2WaitsUntilItsSessionHasSavedIt(t *testing.T) {
+	t.Parallel()
+	b, _ := bt.StartBroker(t, func(c *broker.Config) { c.MQTT = "127.0.0.1:0" })
+	bt.AwaitFormed(t, b)
+	dial := func() *mqtttest.Client { return mqtttest.Dial(t, b.Addr("mqtt").String(), 5) }
+	subscriber := dial().Connect("session-expiry=3600 client=s").Subscribe("t:2")
+	publisher := dial().Connect("clean=1")
+
+	resume := stallLoop(t, b.Metadata().Loop())
+	publisher.Publish("qos=2 topic=t payload=once")
+	subscriber.ExpectSilence()
+	resume()
+	subscriber.Expect("PUBLISH payload=once")
+}
