@@ -95,8 +95,13 @@ func checkRandomRetries(t *testing.T, c bt.Client) {
 // checkDelayedHistory checks that a message enters the history only when it is due.
 func checkDelayedHistory(t *testing.T, c bt.Client) {
 	bt.Must(t, c.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, amqp091.Table{"x-delayed-type": "x-recent-history"}))
+	_, err := c.QueueDeclare("witness", false, false, false, false, nil)
+	bt.Must(t, err)
+	c.Bind("witness", "", "later")
 	c.PublishAll("later", "", amqp091.Publishing{Body: []byte("tomorrow"), Headers: amqp091.Table{"x-delay": int32(86_400_000)}},
 		amqp091.Publishing{Body: []byte("soon"), Headers: amqp091.Table{"x-delay": int32(1)}})
+	// A message that becomes due during a bind may come twice, like one that is published then.
+	wait.For(t, "the due message to be routed", func() bool { return c.Messages("witness") > 0 })
 	c.Declare("patient", nil)
 	wait.For(t, "a new binding gets the due message", func() bool {
 		bt.Must(t, c.QueueUnbind("patient", "", "later", nil))
