@@ -31,8 +31,13 @@ func AwaitMirroring(ctx context.Context, a *api.Client, p Policy) {
 	})
 }
 
-// awaitNone returns once a count is 0, or has stopped changing.
+// awaitNone returns once a count is 0, or has stopped changing. It leaves the command half of its time for the report.
 func awaitNone(ctx context.Context, count func() int) {
+	if deadline, has := ctx.Deadline(); has {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
 	left, since := count(), time.Now()
 	for left > 0 && time.Since(since) < mirroringPatience && base.Sleep(ctx, mirroringPoll) == nil {
 		if now := count(); now != left {

@@ -1,6 +1,7 @@
 package precedence
 
 import (
+	"context"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -25,6 +26,18 @@ func TestTheWaitForMirroringLastsWhileQueuesArrive(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTheWaitForMirroringLeavesTimeForTheReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		began := time.Now()
+		awaitNone(ctx, func() int { return 1 })
+		if took := time.Since(began); took != 5*time.Second {
+			t.Errorf("the wait took %v of the command's 10 s, want half of them", took)
+		}
+	})
 }
 
 func TestAWarningNamesThePolicysQueuesThatAreStillInMemory(t *testing.T) {
