@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -77,6 +78,9 @@ var bodyStart = regexp.MustCompile(`^<(\d+)>xxxx$`)
 
 // noteCrossed searches the files below a path for the bodies of messages. So it relies on nothing that a broker says.
 func (l *siteLedger) noteCrossed(system files.System, path string) {
+	if strings.Contains(path, "parity") { // The XOR of three bodies can look like a fourth.
+		return
+	}
 	children, _ := system.ReadDir(path) // A file has none.
 	for _, child := range children {
 		l.noteCrossed(system, path+"/"+child.Name())
