@@ -72,10 +72,10 @@ TESTING := test check costs stress suite sim upgrade
 $(TESTING): export CGO_ENABLED = 0
 $(TESTING): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(BUILD_FLAGS) -vet=off
 
-test: build ## run the quick tests, in about three minutes; PLAY=all adds those of whole brokers, as in the gate
+test: build ## run the quick tests, in about three minutes; PLAY=all adds those of whole brokers
 	$(if $(filter-out all short,$(PLAY)),$(error PLAY=$(PLAY): use all or short))
 	@$(GO) run ./internal/systemtest/runtests $(if $(filter all,$(PLAY)),-all) -first '$(SLOW_TESTS)' -except '$(OTHER_TESTS)' \
-	$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) -timeout 20m -skip '$(LONG_SIMULATIONS)'
+	$(GOTEST) $(SIDE_BY_SIDE) $(QUICK_TOOLS) -timeout 20m -skip '$(LONG_SIMULATIONS)' $(ARGS)
 
 clean: ## remove the binary, the data of make run and the packages
 	rm -rf $(BINARY) data dist
@@ -97,7 +97,6 @@ generate: ## regenerate the generated code, the Kubernetes manifest, and the pag
 	$(GO) generate ./...
 	$(GO) test ./cli/command ./internal/model/catalogue ./internal/model/rabbitkeys ./broker/internal/api/metrics ./internal/systemtest/kubernetes -run TestTheReferenceIsCurrent -update
 
-# The gate runs the same test among the scenes.
 costs: ## compare allocations, fsyncs, bytes, packets and round trips with their records; ARGS=-sim.record records them
 	$(GOTEST) -count=1 $(QUICK_TOOLS) ./broker/internal/simulation -run TheCostsAreAsRecorded $(ARGS)
 

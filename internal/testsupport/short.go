@@ -16,7 +16,7 @@ func Size[N cmp.Ordered](full, short N) N {
 	return full
 }
 
-// Long skips a test with -short, as in `make test`, and leaves it to the gate. Use it for a test that
+// Long skips a test with -short, as in `make test`, and leaves it to .ci/full. Use it for a test that
 // takes over a second of CPU time, if quicker ones cover the common cases. Runs with the race detector
 // set -short too, but they skip no test.
 func Long(t testing.TB) {
