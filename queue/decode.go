@@ -77,6 +77,7 @@ type Op struct {
 	IfEmpty     bool              // Delete
 	DelayEnd    DelayEnd          // EndDelays
 	Reason      Reason            // Return
+	Pause       time.Duration     // Return: the pause that the consumer has chosen, or 0
 	Session     entry.SessionID   // AddRecipient, RemoveRecipient
 	Lifetime    time.Duration     // EnqueueExpiring, Sweep
 	Limit       int               // Due, Sweep
@@ -412,7 +413,8 @@ func (b *Batch) readQueueOp(op *Op) {
 	case HandOver:
 		op.Number, op.settings, op.arrival = r.Uint64(), r.Take(r.AtMost(maxSettings)), r.Bytes()
 	case Return:
-		op.Reason, op.Ranges = Reason(r.AtMost(uint64(SetAside))), b.readRanges()
+		op.readReason(r)
+		op.Ranges = b.readRanges()
 	case Carried:
 		op.Number, op.UpTo = r.Uint64(), entry.MessageID(r.AtMost(maxDelayedID))
 	case Due:

@@ -218,7 +218,7 @@
 //	Delayed              29 | delay in ms(v) | stamp(v) | an op 1, 9 or 16; may stand wherever those ops
 //	                          follow an op 10, 19, 20, 22 or 27
 //	Due                  30 | queue(8) | limit(v)
-//	Return               31 | queue(8) | reason(1) | ranges
+//	Return               31 | queue(8) | reason(1) | pause in ms(v), if 0x80 is set in the reason | ranges
 //	Retried              32 | acquired(v) | pause in ms(v) | an op 20 or 22
 //	Deduplicated         33 | exchanges | an op 1, 9, 16 or 29; comes after ProducerSequence
 //	Remember             34 | seen keys | number(8)
@@ -410,7 +410,7 @@
 // # Delayed retry
 //
 // In a queue with Settings.Retry, a Requeue or a Return may make a message pause. A Return with the reason SetAside
-// (5, from format level 8 on) does so in any queue. The message keeps its id and its place, but is neither ready nor
+// (5), or with a pause of its own, does so in any queue. The message keeps its id and its place, but is neither ready nor
 // unacked. The pause begins at the batch's time, and the op Due ends it. A message above its delivery limit doesn't
 // pause. The delivery count leaves some returns out (see Reason), so a second table counts all returns.
 //

@@ -77,6 +77,7 @@ func featureOps() [][]byte {
 		withKey(AppendRestored(paused(), &Backlogged{Deliveries: 1}), "f", 7, 9),
 		AppendReturn(AppendReturn(AppendReturn(nil, 7, Nacked, one(1)), 7, TimedOut, one(2)), 7, Lost, one(3)),
 		AppendReturn(AppendReturn(nil, 7, Released, one(1)), 7, SetAside, one(2)),
+		AppendReturnAfter(nil, 7, Failed, 5e9, one(1)),
 		AppendRequeue(AppendConfigure(nil, 9, window), 9, one(1)),
 		AppendDue(nil, 7, maxDue),
 		AppendRemember(nil, &SeenKeys{9, "", []SeenKey{{KeyHash{2}, time.Second}}}, 0),

@@ -148,6 +148,30 @@ func AppendReturn(dst []byte, q entry.QueueID, why Reason, ranges []entry.Range)
 	return appendRanges(append(appendOp(dst, Return, q), byte(why)), ranges)
 }
 
+// withPause is set in the reason's byte of a Return that names its own pause.
+const withPause = 0x80
+
+// AppendReturnAfter is AppendReturn for messages whose consumer has chosen their pause. That pause applies in any
+// queue, in place of the one that the reason would give. It is rounded up to whole milliseconds, and is at most maxTTL.
+// The op needs format level 8. REQUIRES: pause > 0.
+func AppendReturnAfter(dst []byte, q entry.QueueID, why Reason, pause time.Duration, ranges []entry.Range) []byte {
+	dst = append(appendOp(dst, Return, q), byte(why)|withPause)
+	dst = binary.AppendUvarint(dst, milliseconds(min(pause, maxTTL)+time.Millisecond-1))
+	return appendRanges(dst, ranges)
+}
+
+// readReason reads the fields of a Return that precede its ranges.
+func (o *Op) readReason(r *varint.Reader) {
+	code := r.Byte()
+	o.Reason, o.Pause = Reason(code&^withPause), 0
+	if code&withPause != 0 {
+		o.Pause = readMilliseconds(r)
+	}
+	if o.Reason > SetAside {
+		r.Fail("reason")
+	}
+}
+
 // RetryState is the state that Return ops and delayed retry add to a message. Most messages have the
 // zero value.
 type RetryState struct {

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"container/heap"
 	"math"
 	"time"
@@ -29,8 +30,8 @@ import (
 // while it pauses.
 type retries struct {
 	// acquired counts how often each message has returned, since the delivery count leaves some returns out. A message
-	// is added when it returns to a queue with delayed retry, or for a blameless reason. The blameless reasons are
-	// TimedOut, Released and SetAside, which never raise the delivery count.
+	// is added when it returns to a queue with delayed retry, with a pause of its own, or for a blameless reason. Those
+	// are TimedOut, Released and SetAside, which never raise the delivery count.
 	acquired table[uint32]
 	// ends maps the id of each paused message to the end of its pause. Invariant: acquired has each id.
 	ends table[int64]
@@ -117,13 +118,13 @@ func (q *queueState) describePauses(info *Info) {
 
 // applyReturn applies a Requeue or a Return.
 func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
-	why := Failed
+	why, chosen := Failed, time.Duration(0)
 	if op.Kind == Return {
-		why = op.Reason
+		why, chosen = op.Reason, op.Pause
 	}
 	var paused uint64
 	for _, r := range op.Ranges {
-		paused += rt.returnRange(q, r, why)
+		paused += rt.returnRange(q, r, why, chosen)
 	}
 	change := Change{q.id, fx.keep(op.Ranges)}
 	if paused > 0 {
@@ -134,15 +135,16 @@ func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 	rt.current.touch(q, fx)
 }
 
-// returnRange counts the return of the messages in a range, and returns how many of them begin a pause.
-func (rt *retrier) returnRange(q *queueState, r entry.Range, why Reason) (paused uint64) {
+// returnRange counts the return of the messages in a range, and returns how many of them begin a pause. The
+// argument "chosen" is the pause that their consumer has chosen, or 0.
+func (rt *retrier) returnRange(q *queueState, r entry.Range, why Reason, chosen time.Duration) (paused uint64) {
 	// If no message can pause or needs a count of its returns, it is enough to raise the delivery counts.
-	if q.retries == nil && !q.settings.Retry.Enabled() && !why.isBlameless() {
+	if q.retries == nil && !q.storesAcquired(why, chosen) {
 		q.requeue(r)
 		return 0
 	}
 	q.updateRecords(r, func(id uint64, one *record) bool {
-		if rt.returnOne(q, id, one, why) {
+		if rt.returnOne(q, id, one, why, chosen) {
 			paused++
 		}
 		return true
@@ -150,39 +152,42 @@ func (rt *retrier) returnRange(q *queueState, r entry.Range, why Reason) (paused
 	return paused
 }
 
+// storesAcquired reports whether a return adds its message to retries.acquired.
+func (q *queueState) storesAcquired(why Reason, chosen time.Duration) bool {
+	return q.settings.Retry.Enabled() || why.isBlameless() || chosen > 0
+}
+
 // returnOne counts the return of a message, and reports whether the message begins a pause.
-func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason) (pauses bool) {
+func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason, chosen time.Duration) (pauses bool) {
 	// A dropped message is never delivered again. For a message that pauses, the return is a repetition.
 	if r.deliveries() == droppedCount || q.isPaused(id) {
 		return false
 	}
 	retry := &q.settings.Retry
-	acquired := rt.raiseAcquired(q, id, r.deliveries(), why)
+	var acquired uint32
+	if q.acquired(id) > 0 || q.storesAcquired(why, chosen) { // Otherwise the delivery count covers all its returns.
+		acquired = rt.raiseAcquired(q, id, r.deliveries())
+	}
 	if retry.raisesDeliveryCount(why) {
 		countDelivery(id, r)
 	}
 	// The leader is about to remove a message above the delivery limit, so that message needs no pause.
 	isAboveLimit := q.settings.LimitsDeliveries && r.deliveries() > q.settings.DeliveryLimit
-	if isAboveLimit || !retry.pausesAfter(why) {
+	if isAboveLimit || (chosen == 0 && !retry.pausesAfter(why)) {
 		q.subtractUnacked(1, uint64(q.bodySizeOf(id)))
 		return false
 	}
 	if why == SetAside {
 		retry = &asideRetry
 	}
-	rt.beginPause(q, id, retry.pause(r.deliveries(), acquired))
+	rt.beginPause(q, id, cmp.Or(chosen, retry.pause(r.deliveries(), acquired)))
 	return true // The length limit treats the message as unacked until the pause ends.
 }
 
-// raiseAcquired counts a return in retries.acquired, and returns the new count. It stores nothing and returns 0 as long
-// as the delivery count covers all of the message's returns, in a queue without delayed retry.
-func (rt *retrier) raiseAcquired(q *queueState, id uint64, deliveries uint32, why Reason) uint32 {
-	acquired := uint32(q.acquired(id))
-	if acquired == 0 && !q.settings.Retry.Enabled() && !why.isBlameless() {
-		return 0
-	}
+// raiseAcquired counts a return in retries.acquired, and returns the new count.
+func (rt *retrier) raiseAcquired(q *queueState, id uint64, deliveries uint32) uint32 {
 	// Earlier returns may be recorded only in the delivery count, so go on from the higher of the two counts.
-	acquired = min(max(acquired, deliveries)+1, math.MaxUint16)
+	acquired := min(max(uint32(q.acquired(id)), deliveries)+1, math.MaxUint16)
 	rt.retriesOf(q).acquired.put(id, acquired)
 	return acquired
 }

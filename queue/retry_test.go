@@ -160,8 +160,15 @@ func (m *retryModel) get(ready []entry.MessageID) {
 
 func (m *retryModel) giveBack(id entry.MessageID, why Reason) {
 	m.dispatcher.Requeue(retryChannel, retryQueue, one(id))
-	m.apply(AppendReturn(nil, retryQueue, why, one(id)))
 	message, retry := m.messages[id], m.settings.Retry
+	var chosen time.Duration
+	if m.IntN(4) == 0 {
+		chosen = time.Duration(1+m.IntN(3000)) * time.Millisecond
+		m.apply(AppendReturnAfter(nil, retryQueue, why, chosen-time.Microsecond, one(id))) // It is rounded up.
+		message.counted = true
+	} else {
+		m.apply(AppendReturn(nil, retryQueue, why, one(id)))
+	}
 	message.held, message.counted = false, message.counted || retry.Enabled() || why == TimedOut || why == Released || why == SetAside
 	message.acquired++
 	if map[Reason]bool{Failed: true, Nacked: !retry.Enabled(), Lost: !retry.Enabled()}[why] {
@@ -169,6 +176,8 @@ func (m *retryModel) giveBack(id entry.MessageID, why Reason) {
 	}
 	if m.settings.LimitsDeliveries && message.failures > m.settings.DeliveryLimit {
 		delete(m.messages, id)
+	} else if chosen > 0 {
+		message.end = m.now + int64(chosen)
 	} else if why == SetAside {
 		message.end = m.now + int64(min(10*time.Second<<min(message.acquired-1, 6), 10*time.Minute))
 	} else if map[Reason]bool{Failed: retry.AfterFailure, Nacked: retry.AfterReturn, TimedOut: retry.AfterReturn}[why] {

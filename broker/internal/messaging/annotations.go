@@ -1,9 +1,12 @@
 package messaging
 
 import (
+	"time"
+
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -14,20 +17,42 @@ import (
 // SettleAnnotated is like Settle for one delivery, but first adds annotations to the message. It ignores an unknown tag.
 // REQUIRES: the channel has no transactions and reads no stream.
 func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) {
-	d, known := ch.unacked.take(tag)
-	if !known {
-		return
+	if d, known := ch.unacked.peek(tag); known {
+		d.channelQueue.annotate(d.message, a)
+		_ = ch.Settle(tag, false, to) // The tag is known.
 	}
-	b := d.channelQueue.buffer
-	if b.annotations == nil {
-		b.annotations = raftgroup.TakeOps()
+}
+
+// RequeueAfter is like Settle for one delivery, but the message pauses before its next delivery, in any queue. The
+// outcome is Requeued, Nacked or Released. The message gets the annotations, which may be empty. Like any requeue, the
+// message gets no pause of its own in a transaction, in a stream, or below topology.ChosenPauseLevel.
+func (ch *Channel) RequeueAfter(tag uint64, to Outcome, pause time.Duration, a entry.Annotations) error {
+	d, known := ch.unacked.peek(tag)
+	if !known || ch.transactions.open != nil || d.channelQueue.stream != nil {
+		return ch.Settle(tag, false, to)
 	}
-	b.annotations = queue.AppendAnnotate(b.annotations, d.channelQueue.queue.ID, d.message, a)
-	d.channelQueue.settle(d.message, to)
+	if a != "" {
+		d.channelQueue.annotate(d.message, a)
+	}
+	if pause <= 0 || ch.conn.service.metadata.FormatLevel() < topology.ChosenPauseLevel {
+		return ch.Settle(tag, false, to)
+	}
+	ch.unacked.take(tag)
+	d.channelQueue.postpone(d.message, to, pause)
 	ch.prefetch.free() // The delivery has ended, so one that waits because of a prefetch limit may be sent.
+	return nil
+}
+
+// annotate buffers annotations for a message that is about to be settled.
+func (s *channelQueue) annotate(message entry.MessageID, a entry.Annotations) {
+	b := s.buffer
 	if len(b.annotations) >= flushBytes {
 		b.flush()
 	}
+	if b.annotations == nil {
+		b.annotations = raftgroup.TakeOps()
+	}
+	b.annotations = queue.AppendAnnotate(b.annotations, s.queue.ID, message, a)
 }
 
 // RejectAnnotated rejects one delivery as Settle does, and adds annotations to its dead letter. In a transaction, the

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
@@ -43,14 +44,22 @@ type channelQueue struct {
 	// and differ in whether that raises the delivery count: always for "requeued", never for "released", and for
 	// "nacked" unless the queue has delayed retry.
 	acked, requeued, nacked, released []entry.Range
-	aside                             []entry.Range // these go back like "released", and then pause
-	rejected                          bool          // channel.rejections may hold messages of this queue
+	aside                             []entry.Range  // these go back like "released", and then pause
+	postponed                         []postponement // these go back with pauses that their consumer has chosen
+	rejected                          bool           // channel.rejections may hold messages of this queue
 	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
 	// deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
 	// lastAcked is the number of acked ranges in the latest submission. The next list gets that capacity.
 	lastAcked int
+}
+
+// postponement is a requeue whose consumer has chosen the pause before the message's next delivery.
+type postponement struct {
+	message entry.MessageID
+	why     queue.Reason
+	pause   time.Duration
 }
 
 // channelQueueKey identifies a channelQueue for Get within its channel.
@@ -125,6 +134,26 @@ func (s *channelQueue) reasonOfNacks() queue.Reason {
 // settle puts a message into the next submission to its group.
 func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
 	s.add(message, to)
+	s.list()
+}
+
+// postpone is like settle, but the message pauses. REQUIRES: the outcome is Requeued, Nacked or Released, and the
+// queue is no stream.
+func (s *channelQueue) postpone(message entry.MessageID, to Outcome, pause time.Duration) {
+	s.noteOutcome(message, to)
+	why := queue.Failed
+	switch to {
+	case Nacked:
+		why = s.reasonOfNacks()
+	case Released:
+		why = queue.Released
+	}
+	s.postponed = append(s.postponed, postponement{message, why, pause})
+	s.list()
+}
+
+// list tells the buffer that there are settlements to submit.
+func (s *channelQueue) list() {
 	if !s.listed {
 		s.listed = true
 		s.buffer.settled = append(s.buffer.settled, s)
@@ -186,7 +215,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 
 // empty reports whether there is nothing to submit.
 func (s *channelQueue) empty() bool {
-	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released)+len(s.aside) == 0 && !s.rejected
+	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released)+len(s.aside)+len(s.postponed) == 0 && !s.rejected
 }
 
 // appendOps appends the ops and the settlements for the settled messages. The ops change the log, and
@@ -233,6 +262,12 @@ func (s *channelQueue) appendOps(ops []byte, settlements []groupmsg.Settlement, 
 		ops = queue.AppendReturn(ops, q, queue.SetAside, s.aside)
 		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.aside, Requeued: true})
 	}
+	for _, p := range s.postponed {
+		ranges := []entry.Range{{First: p.message, Last: p.message}}
+		ops = queue.AppendReturnAfter(ops, q, p.why, p.pause, ranges)
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
+	}
+	s.postponed = nil
 	if s.rejected {
 		s.channel.rejections.handOver(slot)
 	}

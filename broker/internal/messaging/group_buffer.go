@@ -159,7 +159,7 @@ func (b *groupBuffer) appendSettled() (all settledOps) {
 		s.listed = false
 		all.needsFsync = all.needsFsync || !s.early
 		all.ackers = s.appendAcker(all.ackers)
-		all.requeues = all.requeues || len(s.requeued)+len(s.nacked)+len(s.released) > 0
+		all.requeues = all.requeues || len(s.requeued)+len(s.nacked)+len(s.released)+len(s.postponed) > 0
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
 		}

@@ -70,6 +70,9 @@ const RecoveryLevel = 8
 // SetAsideLevel is the format level from which a message may return with the reason queue.SetAside.
 const SetAsideLevel = 8
 
+// ChosenPauseLevel is the format level from which a consumer may choose a message's pause: see queue.AppendReturnAfter.
+const ChosenPauseLevel = 8
+
 // KeepLevel is the format level from which the log says which dead messages are kept: see queue.AppendKeep.
 const KeepLevel = 8
 
