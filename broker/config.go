@@ -22,6 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/sockets"
 	"github.com/mirrormq/mirrormq/internal/model/protocolconf"
 	"github.com/mirrormq/mirrormq/internal/model/tlsconf"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
 )
 
@@ -33,6 +34,9 @@ const (
 	// cluster works with a shorter one, and warns.
 	MinClusterSecret = membership.MinSecret
 )
+
+// FormatLevel is the format level that a cluster reaches once all its brokers run this release.
+const FormatLevel = topology.FormatLevel
 
 // Config configures a broker. The zero value of a field means its default. Start validates all
 // fields before it changes anything.

@@ -1,13 +1,21 @@
-// Package mirrormqtest runs a real MirrorMQ broker inside a test. The broker keeps its log in a
-// temporary directory, listens on a loopback port, and is ready within milliseconds.
+// Package mirrormqtest runs real MirrorMQ brokers inside a test. They keep their logs in a
+// temporary directory, and listen on loopback ports. [Start] has one broker ready within milliseconds:
 //
-//	func TestOrders(t *testing.T) {
-//		server := mirrormqtest.Start(t)
-//		c, err := client.Dial(t.Context(), server.URL(), client.Config{})
-//		…
-//	}
+//	server := mirrormqtest.Start(t)
+//	c, err := client.Dial(t.Context(), server.URL(), client.Config{})
 //
-// The broker syncs nothing to disk unless the option Fsync is given, since tests have no power
+// [StartCluster] runs three, so that a test can cause a failover:
+//
+//	cluster := mirrormqtest.StartCluster(t)
+//	c, err := client.Dial(t.Context(), cluster.URL(), client.Config{})
+//	…
+//	leader := cluster.Leader("orders")
+//	leader.Kill() // or Pause
+//	…
+//	leader.Restart() // or Resume
+//	cluster.WaitIdle("orders") // All orders are handled now.
+//
+// A broker syncs nothing to disk unless the option Fsync is given, since tests have no power
 // failures.
 package mirrormqtest
 
@@ -25,7 +33,7 @@ import (
 // stopTime is how long a broker may take to stop.
 const stopTime = 10 * time.Second
 
-// TB is the part of *testing.T, *testing.B and *testing.F that Start needs.
+// TB is the part of *testing.T, *testing.B and *testing.F that Start and StartCluster need.
 type TB interface {
 	Helper()
 	TempDir() string
@@ -40,11 +48,21 @@ type Option func(*settings)
 // settings hides the broker's configuration, which may change in any release.
 type settings struct{ config broker.Config }
 
+const anyPort = "127.0.0.1:0"
+
+func configOf(options []Option) broker.Config {
+	chosen := settings{broker.Config{Name: "test", AMQP: anyPort, HTTP: "-", Fsync: "never", DiskFreeLimit: 1}}
+	for _, option := range options {
+		option(&chosen)
+	}
+	return chosen.config
+}
+
 // Logger sets the logger for the broker's events. Default: none.
 func Logger(logger *slog.Logger) Option { return func(s *settings) { s.config.Logger = logger } }
 
 // HTTP makes the broker serve its HTTP API. Server.HTTPURL returns the API's URL.
-func HTTP() Option { return func(s *settings) { s.config.HTTP = "127.0.0.1:0" } }
+func HTTP() Option { return func(s *settings) { s.config.HTTP = anyPort } }
 
 // Fsync makes the broker sync to disk before it confirms, as in production.
 func Fsync() Option { return func(s *settings) { s.config.Fsync = "always" } }
@@ -84,11 +102,7 @@ func Start(t TB, options ...Option) *Server {
 // New runs a broker until Stop. Use it in examples, in TestMain, or to embed a broker in a program.
 // Without Dir, the data is in a temporary directory that Stop deletes.
 func New(options ...Option) (*Server, error) {
-	chosen := settings{broker.Config{Name: "test", AMQP: "127.0.0.1:0", HTTP: "-", Fsync: "never", DiskFreeLimit: 1}}
-	for _, option := range options {
-		option(&chosen)
-	}
-	config := chosen.config
+	config := configOf(options)
 	s := &Server{release: func() error { return nil }}
 	if config.Data == "" {
 		dir, err := os.MkdirTemp("", "mirrormqtest-")
@@ -106,14 +120,17 @@ func New(options ...Option) (*Server, error) {
 }
 
 // URL returns the broker's AMQP URL, for the user guest.
-func (s *Server) URL() string { return "amqp://guest:guest@" + s.broker.AMQPAddr().String() + "/" }
+func (s *Server) URL() string { return amqpURL(s.broker.AMQPAddr().String()) }
+
+func amqpURL(address string) string { return "amqp://guest:guest@" + address + "/" }
+func httpURL(address string) string { return "http://guest:guest@" + address }
 
 // HTTPURL returns the root URL of the HTTP API, for the user guest, or "" without the HTTP option.
 func (s *Server) HTTPURL() string {
 	if s.broker.HTTPAddr() == nil {
 		return ""
 	}
-	return "http://guest:guest@" + s.broker.HTTPAddr().String()
+	return httpURL(s.broker.HTTPAddr().String())
 }
 
 // Stop stops the broker as a SIGTERM would, and notifies its clients. Stop is idempotent.
