@@ -78,38 +78,6 @@ func TestALateDuplicateIsIgnored(t *testing.T) {
 	other.ExpectSequences("q")
 }
 
-// The broker can't tell whether a producer's publish is a duplicate until the commit. So the confirm
-// waits for the commit, even if the ack quorum is less than a majority. A duplicate comes after the
-// original in the log, so the original is at least as durable as the duplicate.
-func TestAProducersPublishIsNotConfirmedBeforeItsCommit(t *testing.T) {
-	t.Parallel()
-	untilUndisturbed(t, confirmProducerAfterCommit)
-}
-
-func confirmProducerAfterCommit(t *testing.T) bool {
-	c, leader, mirrors := startLeaderAndMirrors(t)
-	p := bt.Confirming(t, c.Address(leader))
-	p.Declare("weak", bt.AckQuorum("leader"))
-	p.Publish("", "weak", "1", fromProducer("p", 1))
-	p.ExpectAck(1)
-	tenure := c.beginTenure(leader)
-	c.dropRaftFrom(leader, mirrors...)
-	p.Publish("", "weak", "2", fromProducer("p", 2))
-	p.Publish("", "weak", "2", fromProducer("p", 2))
-	p.Publish("", "weak", "1", fromProducer("p", 1))
-	p.Publish("", "weak", "plain")
-	if !tenure.expectAck(p, 5) {
-		return false
-	}
-	c.acceptRaftFrom(leader, mirrors...)
-	p.ExpectAcks(2, 4)
-	if !tenure.lasts() {
-		return false // The next leader may lack "plain".
-	}
-	p.ExpectQueue("weak", "1", "2", "plain")
-	return true
-}
-
 // If a duplicate asks for a stronger quorum than the original, it is confirmed only when the stronger
 // quorum is met.
 func TestADuplicateWaitsForItsOwnQuorum(t *testing.T) {

@@ -47,6 +47,7 @@ type simPlan struct {
 	returns                     int
 	retries                     bool // returned messages pause
 	producers                   int
+	weakProducers               bool // producers use the quorums below the majority too
 	// rejects holds the odds that a client rejects a message. If these odds are not 0, the first queue
 	// dead-letters to the last queue. The field ttl is the first queue's message TTL; 0 for none.
 	rejects int

@@ -27,6 +27,7 @@ type simProducer struct {
 	patience    time.Duration
 	progress    time.Duration // time of the last confirm or connect
 	unconfirmed []simNumbered
+	doubted     []simNumbered // the latest publishes that were confirmed before their commit
 }
 
 // user returns the producer's user name. In half of the runs the name is empty, to mimic brokers
@@ -118,6 +119,12 @@ func (c *simProducer) connect() {
 	}
 	n := &simConnection{of: c, p: b.process}
 	c.connection, c.progress = n, s.now
+	// The producer also repeats the publishes that a failover may have lost. This time their queues must have them.
+	for _, m := range c.doubted {
+		m.quorum = replicate.QuorumMajority
+		c.unconfirmed = append(c.unconfirmed, m)
+	}
+	c.doubted = nil
 	s.tell("%s connects to %s with %d unconfirmed publishes", c.name, b.name, len(c.unconfirmed))
 	s.counts.repeated += len(c.unconfirmed)
 	for again := range slices.Chunk(slices.Clone(c.unconfirmed), 1+s.random.IntN(5)) {
@@ -127,8 +134,10 @@ func (c *simProducer) connect() {
 
 func (c *simProducer) publish() {
 	s := c.s
-	// A duplicate is detected only when its entry is committed, so the ack quorum is at least a majority.
-	quorum := c.connection.p.broker.metadata.AckQuorums().Stronger(s.plan.quorums[s.random.IntN(len(s.plan.quorums))], replicate.QuorumMajority)
+	quorum := s.plan.quorums[s.random.IntN(len(s.plan.quorums))]
+	if !s.plan.weakProducers {
+		quorum = c.connection.p.broker.metadata.AckQuorums().Stronger(quorum, replicate.QuorumMajority)
+	}
 	first, most := len(c.unconfirmed), 2
 	if s.plan.rehomes > 0 {
 		most = 1 // With two queues, a relocation could put them in different groups before the message is republished.
@@ -184,6 +193,9 @@ func (n *simConnection) submit(publishes []simNumbered) {
 
 func (n *simConnection) submitTo(group entry.GroupID, publishes []simNumbered) {
 	ops, quorum := raftgroup.TakeOps(), replicate.QuorumMajority
+	if n.of.s.plan.weakProducers {
+		quorum = publishes[0].quorum
+	}
 	for _, m := range publishes {
 		quorum = n.p.broker.metadata.AckQuorums().Stronger(quorum, m.quorum)
 		body := m.body + strings.Repeat(" ", m.size)
@@ -218,6 +230,11 @@ func (n *simConnection) told(publishes []simNumbered, quorum replicate.Quorum, o
 		for _, m := range publishes {
 			c.unconfirmed = slices.DeleteFunc(c.unconfirmed, func(other simNumbered) bool { return other.number == m.number })
 		}
+		if o.Index == 0 {
+			s.counts.doubted += len(publishes)
+			c.doubted = append(c.doubted, publishes...)
+			c.doubted = c.doubted[max(0, len(c.doubted)-c.window):]
+		}
 	}
 }
 
@@ -233,11 +250,22 @@ func (m *simModel) repeated(op *queue.Op) bool {
 		return true
 	}
 	m.numbered[key] = true
+	if m.isConfirmedByDeadBroker(key) {
+		m.s.counts.regained++
+	}
 	return false
 }
 
 // unordered reports whether a publisher's messages may be enqueued out of order. That happens when
-// a producer's publishes time out and are republished.
+// a producer's publishes time out, or are lost after their confirm, and are republished.
 func (m *simModel) unordered(publisher string) bool {
-	return m.s.plan.timeout > 0 && publisher[0] == 'i'
+	return (m.s.plan.timeout > 0 || m.s.plan.weakProducers) && publisher[0] == 'i'
+}
+
+// isConfirmedByDeadBroker reports whether a broker that has since died has confirmed a recent message.
+func (m *simModel) isConfirmedByDeadBroker(content string) bool {
+	const recent = 256
+	return m.s.plan.weakProducers && slices.ContainsFunc(m.confirms[max(0, len(m.confirms)-recent):], func(c *simConfirm) bool {
+		return c.content == content && c.by.dead
+	})
 }

@@ -75,7 +75,7 @@ func shareSeeds(t *testing.T, first uint64, seeds, jobs int) {
 // of quorums in docs/operating/clusters.md says. The function simulate checks that nothing else is lost.
 func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
 	testsupport.Long(t)
-	const likely = 25 // This seed is known to lose a message, so it is tried first.
+	const likely = 3 // This seed is known to lose a message, so it is tried first.
 	for i := range uint64(40) {
 		seed := (likely + i) % 40
 		plan := drawPlan(seed)
@@ -86,6 +86,34 @@ func TestLeaderQuorumCanLoseConfirmedMessages(t *testing.T) {
 		}
 	}
 	t.Error("no seed lost a message, want at least one loss with the leader quorum")
+}
+
+// A producer repeats publishes that were confirmed before their commit, and asks for the majority. The model then
+// demands each of them in its queues exactly once, whether a failover has lost the first attempt or not.
+func TestSimulatedProducersKeepWeakQuorumsThroughFailovers(t *testing.T) {
+	for _, seed := range scaledSeeds(10) {
+		for _, weak := range []replicate.Quorum{replicate.QuorumLeader, 2} {
+			t.Run(fmt.Sprintf("seed %d, quorum %d", seed, weak), func(t *testing.T) {
+				plan := drawWeakProducers(seed, weak)
+				s, hash := simulate(t, seed, plan, 30000)
+				s.report(hash)
+				if s.counts.doubted == 0 {
+					t.Error("no producer got a confirm before the commit")
+				}
+			})
+		}
+	}
+}
+
+// drawWeakProducers returns the next plan in whose groups the given quorum is below the majority.
+func drawWeakProducers(seed uint64, weak replicate.Quorum) simPlan {
+	plan := drawPlan(seed)
+	for next := seed << 10; plan.replicas != 2*int(weak)+1; next++ {
+		plan = drawPlan(next)
+	}
+	plan.name, plan.crash, plan.producers, plan.weakProducers = "weak producers", 2, 3, true
+	plan.usual, plan.quorums = fmt.Sprint(int(weak)), []replicate.Quorum{weak}
+	return plan
 }
 
 func TestSameSeedGivesSameClusterHistory(t *testing.T) {

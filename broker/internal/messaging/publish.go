@@ -163,7 +163,9 @@ func (p *Publisher) takeOptions(properties amqp.RawProperties) error {
 	if err := p.incoming.parseOptions(c.broker.quorums.Load(), properties); err != nil {
 		return err
 	}
-	if c.isLink { // After the confirm, a link acks the message at its source, so no failover may undo the publish.
+	// No failover may undo these publishes. After the confirm, a link acks the message at its source, whether it runs here
+	// or in another cluster. And an MQTT session records that its message of QoS 2 is stored, and ignores a repeat.
+	if c.isLink || (options.Sequence > 0 && c.producers.isNamedByBroker(options.Producer)) {
 		options.MinQuorum = c.broker.quorums.Load().Stronger(options.MinQuorum, replicate.QuorumMajority)
 	}
 	return nil

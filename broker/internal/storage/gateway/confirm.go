@@ -111,8 +111,9 @@ func (c *Client) AppliedAtMirror(term uint64, voters int, r *queue.Result, index
 // offerShortcuts is the leader's part. It arranges the reports that may precede a submission's result.
 func (s *Session) offerShortcuts(m *groupmsg.Submit) {
 	// The report of a weak quorum lacks the ops' results, so it can't say that a queue is deleted or full. A submission
-	// that may be refused therefore gets no such report, and its Client learns the results at the commit.
-	if m.IsWeak && !s.server.handler.MayRefuse(m.Ops) {
+	// that may be refused therefore gets no such report, and its Client learns the results at the commit. Neither does a
+	// submission of a resuming session, which an earlier leader may have refused.
+	if m.IsWeak && s.Ready() && !s.server.handler.MayRefuse(m.Ops) {
 		m.OnWeakQuorum = func() { s.report(m.Seq, raftgroup.Outcome{}) }
 	}
 	// If round trips are slow, report this leader's fsyncs to the mirror on the Client's broker. The two are a majority

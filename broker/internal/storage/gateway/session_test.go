@@ -27,11 +27,26 @@ func TestAWeakQuorumConfirmsNothingForADeletedQueue(t *testing.T) {
 		srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
 		srv.Handle(queuesHandler{exist: exists})
 		l.Round()
-		s := &Session{server: srv, id: 1}
+		s := &Session{server: srv, id: 1, state: ready}
 		s.submit((&Submission{seq: 1, Quorum: replicate.QuorumLeader, weak: true}).message(nil))
 		l.Round()
 		if confirmed := len(s.results) > 0; confirmed != exists {
 			t.Errorf("BROKEN PROMISE: the queue exists: %t; confirmed before the commit: %t", exists, confirmed)
 		}
+	}
+}
+
+// An earlier leader may have refused the submission, and the commit then repeats that refusal.
+func TestAWeakQuorumConfirmsNoSubmissionOfAResumingSession(t *testing.T) {
+	l := newTestLoop(time.Now)
+	l.SetMachine(uncommittingMachine{})
+	srv := NewServer(l, entry.GroupID(1), func() []string { return nil })
+	srv.Handle(queuesHandler{exist: true})
+	l.Round()
+	s := &Session{server: srv, id: 1, state: resuming}
+	s.submit((&Submission{seq: 1, Quorum: replicate.QuorumLeader, weak: true}).message(nil))
+	l.Round()
+	if len(s.results) > 0 {
+		t.Error("BROKEN PROMISE: the submission is confirmed before its commit")
 	}
 }

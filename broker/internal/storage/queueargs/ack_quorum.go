@@ -102,8 +102,9 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	return quorum
 }
 
-// OfNamedProducer returns the quorum for a stream's named producer. The confirm must wait for the commit,
-// because the stream refuses a producer that was replaced.
+// OfNamedProducer returns the quorum for a stream's named producer. The confirm must wait for the commit. The stream
+// refuses a producer that was replaced. And it knows only the producer's highest id: if a failover lost a confirmed
+// message, the stream would drop its retry as a duplicate once it has a later one.
 func (k AckQuorums) OfNamedProducer(q *topology.Queue) replicate.Quorum {
 	return k.Stronger(k.OfQueue(q), replicate.QuorumMajority)
 }

@@ -48,10 +48,6 @@ type PublishOptions struct {
 
 // ParseHeaders overwrites o with the options of a publish, in one pass over its headers. An invalid header gives
 // an error with the code 406. ParseHeaders allocates only for an error.
-//
-// An idempotent producer's publish needs a quorum of at least a majority. The reason is that the
-// sequence number may be too old to be accepted, and the broker learns this only once the publish
-// is committed.
 func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOptions) (err error) {
 	*o = PublishOptions{MinQuorum: replicate.QuorumLeader}
 	if properties.Flags()&amqp.FlagHeaders == 0 {
@@ -96,7 +92,6 @@ func (k AckQuorums) ParseHeaders(properties amqp.RawProperties, o *PublishOption
 	if producer.Type == 0 && sequence.Type == 0 {
 		return nil
 	}
-	o.MinQuorum = k.Stronger(o.MinQuorum, replicate.QuorumMajority)
 	o.Producer, o.Sequence, err = parseProducer(producer, sequence)
 	if checksum.Type != 0 && IsLinkProducer(o.Producer) {
 		o.Checksum, err = parseChecksum(checksum, o.Sequence)

@@ -89,8 +89,8 @@ func TestParseHeadersReadsTheProducer(t *testing.T) {
 	for _, sequence := range []any{int64(7), int32(7), int16(7), uint8(7), int8(7)} {
 		p := amqp.Properties{Headers: amqp.Table{"a": "b", producerKey: name, sequenceKey: sequence}}
 		raw := p.Append(nil)
-		if o, err := optionsOf(k, raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atMajority || err != nil {
-			t.Errorf("sequence of type %T: got %+v, %v; want the producer's name, sequence 7 and the quorum 'majority'", sequence, o, err)
+		if o, err := optionsOf(k, raw); string(o.Producer) != name || o.Sequence != 7 || o.MinQuorum != atLeader || err != nil {
+			t.Errorf("sequence of type %T: got %+v, %v; want the producer's name, sequence 7 and the queue's own quorum", sequence, o, err)
 		}
 		if n := testing.AllocsPerRun(10, func() { _, _ = optionsOf(k, raw) }); n > 0 {
 			t.Errorf("sequence of type %T: got %v allocations, want none", sequence, n)

@@ -64,6 +64,7 @@ type Group struct {
 	closings       *closings
 	resumptions    *resumptions
 	forecaster     *forecaster
+	sequences      *sequences
 	settlements    *settlements
 	Counts         *Counts
 	questions      *questions

@@ -106,9 +106,10 @@ func (g *Group) addRequestParts(c *Config) {
 		cluster: c.Cluster,
 	}
 	g.forecaster = &forecaster{replica: g.Replica}
+	g.sequences = &sequences{loop: g.Replica.Loop}
 	g.settlements = &settlements{
 		replica: g.Replica, recorder: g.recorder, consumers: g.consumers, requeues: g.requeues,
-		forecaster: g.forecaster,
+		forecaster: g.forecaster, sequences: g.sequences,
 	}
 	g.Counts = &Counts{replica: g.Replica, recorder: g.recorder, deaths: g.Deaths}
 	g.questions = &questions{

@@ -137,5 +137,5 @@ func (g *Group) serveQuestion(from *gateway.Session, m groupmsg.Message, reply f
 // The state answers for the queues' present settings. But the settings from a policy may be proposed and not applied
 // yet. They precede the submission in the log, and may bring a length limit, so the result is true meanwhile.
 func (g *Group) MayRefuse(ops []byte) bool {
-	return g.Policies.unapplied > 0 || g.Replica.State.MayRefuse(ops)
+	return g.Policies.unapplied > 0 || g.Replica.State.MayRefuse(ops, g.sequences.known())
 }

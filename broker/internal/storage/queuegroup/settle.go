@@ -25,10 +25,11 @@ type settlements struct {
 	consumers  *consumers
 	requeues   *requeues
 	forecaster *forecaster
+	sequences  *sequences
 }
 
 // NoteSettled removes the messages that m settles or requeues from their channels. It also adds the publishes of m
-// to the forecast of the queues' lengths (forecast.go).
+// to the forecast of the queues' lengths (forecast.go), and to the coming sequence numbers (sequences.go).
 //
 // A resuming session repeats its unanswered submissions, which needs care in two cases. If the submission is already
 // applied, NoteSettled skips it. It may have requeued a message that the same channel has since received again, and
@@ -39,6 +40,7 @@ type settlements struct {
 // its messages with their channel until the ack is applied, and a resuming session reports them as unacked.
 func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) {
 	st.forecaster.extend(from, m)
+	st.sequences.note(m)
 	if !from.Ready() {
 		// The session is resuming. seq is the number of its last applied submission.
 		if seq, _, _ := st.replica.State.Session(from.ID()); m.Seq <= seq {

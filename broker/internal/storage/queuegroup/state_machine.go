@@ -165,6 +165,7 @@ func (g *Group) Follow() {
 	g.closings.follow()
 	g.demand.follow()
 	g.forecaster.follow()
+	g.sequences.follow()
 	g.deliveries.follow()
 }
 

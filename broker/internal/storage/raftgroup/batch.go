@@ -100,6 +100,9 @@ func (l *Loop) After(f func()) {
 	last.OnApplied = append(last.OnApplied, f)
 }
 
+// HasUnapplied reports whether a submission is neither applied nor refused yet.
+func (l *Loop) HasUnapplied() bool { return len(l.pending) > 0 || l.proposals.len() > 0 }
+
 // propose proposes batches of pending submissions as long as the log keeps up. It reports whether
 // it proposed any.
 func (l *Loop) propose() bool {
