@@ -53,7 +53,8 @@ type Settings struct {
 	// same key go to one consumer at a time, in order. "Group" here has nothing to do with queue groups.
 	GroupHeader string
 
-	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum.
+	// Stream needs format level 4. A stream has none of the settings above, except Vhost, Name and AckQuorum. From
+	// level 8 on, it may also have a Deduplication with a window.
 	Stream StreamSettings
 
 	// The next two fields need format level 6.

@@ -245,8 +245,13 @@ func (r *policyResult) whyNot(noun string, o governed) string {
 	}
 	definition, _ := argflags.ParseObject(string(r.Definition))
 	for _, key := range slices.Sorted(maps.Keys(definition)) {
-		if a := catalogue.OfPolicyKey(key); noun == "queue" && a != nil && len(a.Types) > 0 && !slices.Contains(a.Types, o.Type) {
+		a := catalogue.OfPolicyKey(key)
+		switch {
+		case noun != "queue" || a == nil:
+		case len(a.Types) > 0 && !slices.Contains(a.Types, o.Type):
 			return fmt.Sprintf("%s is only for %s queues", key, strings.Join(a.Types, " and "))
+		case a.In(o.Type) == catalogue.Declared:
+			return fmt.Sprintf("a %s takes %s only as an argument of its declaration", o.Type, key)
 		}
 	}
 	if o.Policy != "" {

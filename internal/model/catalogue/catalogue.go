@@ -48,6 +48,7 @@ const (
 	Refused   Use = iota // A declaration with the argument fails. A policy with the key skips the queue.
 	Tolerated            // A declaration with the argument fails, but a policy with the key still applies to the queue.
 	Taken                // The argument is accepted. A redeclaration may have another value, which is ignored.
+	Declared             // Like Taken, but a policy with the key skips the queue.
 	Compared             // The argument is accepted, and a redeclaration must repeat its value.
 )
 
@@ -113,6 +114,12 @@ func (a *Argument) In(queueType string) Use {
 		return a.Stream
 	}
 	return a.Classic
+}
+
+// SkipsAsPolicy reports whether a policy with the setting's key skips the queues of a type.
+func (a *Argument) SkipsAsPolicy(queueType string) bool {
+	use := a.In(queueType)
+	return use == Refused || use == Declared
 }
 
 // derive fills Of and Types. It leaves no list nil, so that readers of the JSON need no check for null.

@@ -162,26 +162,26 @@ func features() []Argument {
 		Title: "Order by header", Help: "Messages with the same value of this header go to one consumer at a time, in order.",
 		Flag: "group-header", Usage: "keep the order of messages with the same value of `HEADER`",
 	}, {
-		Name: "x-message-deduplication", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Boolean,
+		Name: "x-message-deduplication", Classic: Taken, Quorum: Taken, Stream: Declared, Exchange: anyType, Kind: Boolean,
 		Traits:    Warned | OnceIgnored,
 		PolicyKey: "message-deduplication", PolicyRefusal: notValid + "message-deduplication value: use true or false",
-		Title: "Deduplication", Help: "A message is dropped if its key is known. A policy turns this on only for queues.",
+		Title: "Deduplication", Help: "A message is dropped if its key is known. A policy turns this on only for classic and quorum queues.",
 		Flag: "deduplicate", Usage: "drop messages whose deduplication key is known",
 	}, {
-		Name: "x-cache-size", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Count, Min: 1, Traits: Warned | Unchecked,
+		Name: "x-cache-size", Classic: Taken, Quorum: Taken, Stream: Declared, Exchange: anyType, Kind: Count, Min: 1, Traits: Warned | Unchecked,
 		Needs:     "x-message-deduplication",
 		PolicyKey: "cache-size", PolicyRefusal: notValid + "cache size",
 		Title: "Remembered keys", Help: "Deduplication remembers this many of the latest keys, at most 1,000,000.",
 		Flag: "cache-size", Usage: "remember the latest `N` keys",
 	}, {
-		Name: "x-cache-ttl", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Milliseconds, Min: 1,
+		Name: "x-cache-ttl", Classic: Taken, Quorum: Taken, Stream: Declared, Exchange: anyType, Kind: Milliseconds, Min: 1,
 		Traits:    Warned | Unchecked,
 		Needs:     "x-message-deduplication",
 		PolicyKey: "cache-ttl", PolicyRefusal: notValid + "cache TTL",
 		Title: "Key TTL", Help: "Deduplication remembers each key this long. Without it, keys don't expire.",
 		Flag: "cache-ttl", Usage: "remember each key for `TIME`",
 	}, {
-		Name: "x-deduplication-header", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text,
+		Name: "x-deduplication-header", Classic: Taken, Quorum: Taken, Stream: Declared, Exchange: anyType, Kind: Text,
 		Traits:    Warned | Unchecked | HeaderName,
 		Needs:     "x-message-deduplication",
 		PolicyKey: "deduplication-header", PolicyRefusal: notValid + "name of a deduplication header",
@@ -324,7 +324,7 @@ func ofStorage() []Argument {
 		Title: "Disconnected consumer timeout", Help: "A lost broker's consumers lose their messages after a fixed time.",
 		NoEffect: "the time after which a lost broker's consumers lose their messages is fixed",
 	}, {
-		Name: "x-cache-persistence", Classic: Taken, Quorum: Taken, Exchange: anyType, Kind: Text, Traits: Unchecked,
+		Name: "x-cache-persistence", Classic: Taken, Quorum: Taken, Stream: Declared, Exchange: anyType, Kind: Text, Traits: Unchecked,
 		Title: "Key storage", Help: "The keys of deduplication are replicated and on disk.",
 	}}
 }

@@ -34,7 +34,7 @@ func (p *Policy) suits(queueType string) bool {
 			if !slices.Contains(former, queueType) {
 				return false
 			}
-		} else if a := catalogue.OfPolicyKey(name); a != nil && a.In(queueType) == catalogue.Refused {
+		} else if a := catalogue.OfPolicyKey(name); a != nil && a.SkipsAsPolicy(queueType) {
 			return false
 		}
 	}

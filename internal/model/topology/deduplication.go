@@ -81,6 +81,16 @@ func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Er
 	return nil
 }
 
+// CheckQueueLevel returns 406 if a new queue needs a higher format level. An older leader would turn a stream's
+// deduplication off.
+func CheckQueueLevel(q *Queue, level uint64) *amqp.Error {
+	if level < streamKeysLevel && QueueType(q.Arguments) == "stream" && q.Arguments[deduplicationArgument] == true {
+		return amqp.PreconditionFailed("deduplication in %s needs format level %d, because it is a stream: upgrade all brokers first",
+			describe(QueueKind, q.Vhost, q.Name), streamKeysLevel)
+	}
+	return nil
+}
+
 // Deduplication returns the queue's deduplication, from its arguments and its policies.
 func (q *Queue) Deduplication() (d Deduplication) {
 	on := q.Argument(deduplicationArgument)

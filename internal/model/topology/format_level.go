@@ -73,6 +73,9 @@ const SetAsideLevel = 8
 // ChosenPauseLevel is the format level from which a consumer may choose a message's pause: see queue.AppendReturnAfter.
 const ChosenPauseLevel = 8
 
+// streamKeysLevel is the format level from which a stream may have queue.Settings.Deduplication.
+const streamKeysLevel = 8
+
 // KeepLevel is the format level from which the log says which dead messages are kept: see queue.AppendKeep.
 const KeepLevel = 8
 

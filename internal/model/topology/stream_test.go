@@ -18,7 +18,7 @@ func streamWith(more amqp.Table) *Queue {
 func TestAStreamRefusesWhatOnlyQueuesTake(t *testing.T) {
 	for _, name := range []string{
 		"x-message-ttl", "x-expires", "x-max-length", "x-max-priority", "x-overflow", "x-single-active-consumer", "x-delivery-limit",
-		"x-dead-letter-routing-key", "x-delayed-retry-type", "x-group-header", "x-message-deduplication", "x-cache-size",
+		"x-dead-letter-routing-key", "x-delayed-retry-type", "x-group-header",
 	} {
 		wantRefusal(t, name, CheckNewQueue(streamWith(amqp.Table{name: true})), 406, false,
 			"PRECONDITION_FAILED - invalid arg '"+name+"' for queue 's' in vhost '/' of queue type rabbit_stream_queue")
@@ -28,6 +28,15 @@ func TestAStreamRefusesWhatOnlyQueuesTake(t *testing.T) {
 		"x-initial-cluster-size": int32(7), "x-queue-leader-locator": "least-leaders", "x-ack-quorum": "all",
 	}
 	wantRefusal(t, "a stream's own arguments", CheckNewQueue(streamWith(all)), 0, false, "")
+}
+
+func TestAStreamDeduplicatesFromLevel8On(t *testing.T) {
+	q := streamWith(amqp.Table{"x-message-deduplication": true, "x-cache-size": int32(5), "x-cache-ttl": int32(1), "x-deduplication-header": "id"})
+	wantRefusal(t, "the arguments", CheckNewQueue(q), 0, false, "")
+	wantRefusal(t, "level 8", CheckQueueLevel(q, 8), 0, false, "")
+	wantRefusal(t, "a plain stream at level 7", CheckQueueLevel(streamWith(nil), 7), 0, false, "")
+	wantRefusal(t, "level 7", CheckQueueLevel(q, 7), 406, false,
+		"PRECONDITION_FAILED - deduplication in queue 's' in vhost '/' needs format level 8, because it is a stream: upgrade all brokers first")
 }
 
 func TestOtherQueuesStillIgnoreTheArgumentsOfStreams(t *testing.T) {

@@ -177,7 +177,7 @@ func (p *plan) checkQueue(q *topology.Queue, at Position) *amqp.Error {
 	if refusal != nil || !q.WantsStorage() {
 		return refusal
 	}
-	return topology.CheckAckQuorum(q, p.highestQuorum)
+	return cmp.Or(topology.CheckQueueLevel(q, p.now.FormatLevel()), topology.CheckAckQuorum(q, p.highestQuorum))
 }
 
 // queue returns the named queue if it exists or this import declares it, and otherwise nil.

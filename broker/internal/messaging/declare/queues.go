@@ -1,6 +1,7 @@
 package declare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -198,7 +199,7 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 // checkNewQueue makes the checks that apply only if the queue doesn't exist yet.
 func (d *Declarer) checkNewQueue(s *topology.State, wanted *topology.Queue) *amqp.Error {
 	c := d.Client
-	if refusal := topology.CheckNewQueue(wanted); refusal != nil {
+	if refusal := cmp.Or(topology.CheckNewQueue(wanted), topology.CheckQueueLevel(wanted, s.FormatLevel())); refusal != nil {
 		return refusal
 	}
 	s.WithPolicies(wanted) // A policy may decide whether the queue is stored on disk.

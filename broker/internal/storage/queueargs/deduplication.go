@@ -12,10 +12,10 @@ import (
 const defaultCacheSize = 100_000
 
 // deduplication returns a queue's settings of deduplication. Without a size and a time, the queue
-// behaves as in RabbitMQ's plugin: it knows a key while the key's message is queued.
+// behaves as in RabbitMQ's plugin: it knows a key while the key's message is queued. A stream always has a window.
 func deduplication(q *topology.Queue) queue.Deduplication {
 	d := q.Deduplication()
-	if d.Size == 0 && d.TTL == 0 {
+	if d.Header == "" || (d.Size == 0 && d.TTL == 0 && !q.IsStream()) {
 		return queue.Deduplication{Header: d.Header}
 	}
 	return window(d)

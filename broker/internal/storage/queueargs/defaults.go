@@ -32,6 +32,7 @@ func (d Defaults) Settings(q *topology.Queue) queue.Settings {
 	s := Settings(q)
 	// Other queues would only spend an op on the setting.
 	s.Revised = (s.LimitsBytes || q.IsStream()) && d.FormatLevel != nil && d.FormatLevel() >= topology.RevisedLevel
+	s.Deduplication = deduplication(q)
 	if q.IsStream() {
 		return s
 	}
@@ -40,7 +41,6 @@ func (d Defaults) Settings(q *topology.Queue) queue.Settings {
 	}
 	s.Retry = Retry(q)
 	s.QuorumPriorities = q.Type == "quorum" && s.MaxPriority == 0
-	s.Deduplication = deduplication(q)
 	s.GroupHeader = q.GroupHeader()
 	s.AutoDelete = q.AutoDelete && !q.InMemory() // Such a queue exists only from format level 6 on.
 	return s
