@@ -38,8 +38,8 @@ func through(exchange string, size uint32, queues ...entry.QueueID) []byte {
 func (s *side) expectDuplicateIn(t *testing.T, what string, ops []byte, want ...entry.QueueID) {
 	t.Helper()
 	fx := s.apply(1, ops)
-	if !slices.Equal(fx.Deduplicated, want) || len(fx.Results[0].Ops) > 0 {
-		t.Errorf("%s is a duplicate in the queues %v with the results %v, want %v and no results", what, fx.Deduplicated, fx.Results[0].Ops, want)
+	if !slices.Equal(fx.Deduplicated, want) || hasFailure(fx.Results[0].Ops) {
+		t.Errorf("%s is a duplicate in the queues %v with the results %v, want %v and no failures", what, fx.Deduplicated, fx.Results[0].Ops, want)
 	}
 }
 
@@ -146,6 +146,28 @@ func TestAnExchangeDeduplicatesOnlyForTheQueuesBehindIt(t *testing.T) {
 	s.expectDuplicateIn(t, "the second message", withKey(through("x", 9, 2), "a", 1, 2), 2)
 	s.expectDuplicateIn(t, "a message through another exchange", withKey(through("y", 9), "a", 1, 2))
 	s.expectDuplicateIn(t, "a message after one through the exchange", withKey(withKey(through("x", 9), "b", 2), "a", 2))
+}
+
+func TestAResultTellsOfAKeyThatAllQueuesKnow(t *testing.T) {
+	s := sideWith(deduplicating(9, 0), deduplicating(9, 0))
+	numbered := func(n uint64) []byte { return AppendProducerSequence(nil, "/", "guest", []byte("p"), n) }
+	for _, c := range []struct {
+		what string
+		ops  []byte
+		want bool
+	}{
+		{"a new key", withKey(numbered(1), "a", 1), false},
+		{"the producer's own retry", withKey(numbered(1), "a", 1), false},
+		{"another publish with the key", withKey(numbered(2), "a", 1), true},
+		{"a key that is new to one queue", withKey(nil, "a", 1, 2), false},
+		{"a key that both queues know", withKey(nil, "a", 1, 2), true},
+		{"a known key for a queue and a deleted one", withKey(nil, "a", 1, 3), true},
+	} {
+		results := s.apply(1, c.ops).Results[0].Ops
+		if got := len(results) == 1 && results[0].IsDuplicate(); got != c.want || hasFailure(results) {
+			t.Errorf("%s has the results %v, want a duplicate: %v", c.what, results, c.want)
+		}
+	}
 }
 
 func TestTheKeysOfAQueueAreBounded(t *testing.T) {

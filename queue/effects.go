@@ -107,11 +107,17 @@ type OpResult struct {
 	N uint64
 }
 
+// IsDuplicate reports whether each queue of a publish has ignored it because of its deduplication key. That is no
+// failure, so a repeated submission doesn't report it again.
+func (r *OpResult) IsDuplicate() bool {
+	return r.Code == OK && (r.Kind == Enqueue || r.Kind == EnqueueExpiring)
+}
+
 // Code is the outcome of an op. The comment on each value names its usual cases. The ops of streams also use NoQueue
 // and Full: see streamWriter.apply.
 type Code uint8
 
-// The outcomes. A successful Create or enqueue has no OpResult.
+// The outcomes. A successful Create or enqueue has no OpResult, but see IsDuplicate.
 const (
 	OK         Code = iota
 	Exists          // Create: the queue exists, and stays as it is

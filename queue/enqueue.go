@@ -55,12 +55,15 @@ func (e *enqueuer) enqueueOrdinary(ordinal int, op *Op, fx *Effects) {
 		e.sessions.rememberRefusal(ordinal)
 	case outcome.stored && numbered:
 		e.producers.remember(op, e.current.now)
+	case outcome.knewKey > 0 && outcome.knewKey+outcome.missing == op.Queues():
+		fx.report(ordinal, op, OK) // See OpResult.IsDuplicate.
 	}
 }
 
 // offerOutcome says what the target queues have done with a publish.
 type offerOutcome struct {
 	missing       int    // the number of queues that don't exist
+	knewKey       int    // the number of queues that have the deduplication key from another publish
 	stored        bool   // a queue has stored the message
 	refused       bool   // a queue was full
 	deadLettering uint64 // the number of full queues that keep the message, in order to dead-letter it
@@ -89,6 +92,9 @@ func (e *enqueuer) offerToQueues(op *Op, fx *Effects) offerOutcome {
 			fx.Duplicates++
 			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
 		case q.deduplicates(op) && e.keys.isDuplicate(q, op):
+			if !numbered || !q.hadInFormerGroup(op) {
+				outcome.knewKey++
+			}
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
 			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
 		case e.current.findsFull(q, op):

@@ -47,8 +47,8 @@ type channelQueue struct {
 	aside                             []entry.Range  // these go back like "released", and then pause
 	postponed                         []postponement // these go back with pauses that their consumer has chosen
 	rejected                          bool           // channel.rejections may hold messages of this queue
-	// The field refused holds the rejected messages of a queue without a dead-letter exchange. They are
-	// deleted like acked messages, but are not counted as acks.
+	// The field refused holds the rejected messages of a queue without a dead-letter exchange, and those with the
+	// outcome AckedByReceipt. They are deleted like acked messages, but are not counted as acks.
 	refused []entry.Range
 	listed  bool // whether this channelQueue is in buffer.settled
 	// lastAcked is the number of acked ranges in the latest submission. The next list gets that capacity.
@@ -203,7 +203,7 @@ func (s *channelQueue) add(message entry.MessageID, to Outcome) {
 	case to == Rejected && s.deadLetters():
 		s.rejected = true
 		s.channel.rejections.add(s, message)
-	case to == Rejected:
+	case to == Rejected, to == AckedByReceipt:
 		s.refused = entry.AppendID(s.refused, message)
 	default:
 		if s.acked == nil {

@@ -21,6 +21,13 @@ func (ch *Channel) EnableConfirms() error {
 	return nil
 }
 
+// ReportDuplicates makes a notice precede the confirm of each publish that all its queues have ignored because of its
+// deduplication key. The notice may be missing after a change of leader, or at an ack quorum below the majority. The
+// rules for an Encode apply. REQUIRES: the channel has not published with confirms yet.
+func (p *Publisher) ReportDuplicates(notice func(dst []byte, tag uint64) []byte) {
+	p.confirms.appendDuplicate = notice
+}
+
 // HasFailedPublish reports whether a publish on the channel has failed through the cluster's fault, for example by a
 // timeout. The nack for that publish may not be sent yet. If the result is false, each nack so far means that a
 // queue has refused the message. Safe from any goroutine.
@@ -32,6 +39,8 @@ type confirms struct {
 	counts        *channelCounts
 	published     atomic.Uint64 // counts the publishes in confirm mode, so it equals the tag of the last one
 	failedPublish atomic.Bool   // set before the nack of a publish that no queue has refused: see HasFailedPublish
+	// appendDuplicate is nil unless the client has asked for it: see ReportDuplicates.
+	appendDuplicate func(dst []byte, tag uint64) []byte
 
 	// The outbox's lock guards these fields.
 	total  uint64 // the publishes that have a confirm or a nack
@@ -79,6 +88,7 @@ func (f *rangeFinder) find(op int) *confirmRange {
 type sharedConfirm struct {
 	left     int // groups that have not answered
 	possible int // groups that have not reported their queues as deleted; at 0, a mandatory publish is nacked
+	storing  int // groups that have not reported the publish as a duplicate
 	refused  bool
 }
 

@@ -58,7 +58,7 @@
 //	a right that is revoked       revocation.go
 //	acks, nacks, rejections       settle.go; handout.go for a message that comes again after its ack
 //	a close                       channel.go, closing.go; unstored_acks.go for the acks that it waits for
-//	transactions                  tx.go
+//	transactions                  tx.go; tx_receipt.go for the ack of another channel's delivery
 //	streams                       stream_consumer.go, stream_requests.go, stream_protocol.go; package streams
 //
 // # Adding a protocol

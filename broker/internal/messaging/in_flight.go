@@ -170,6 +170,28 @@ func (f *inFlight) refuseOrphans(ranges []confirmRange, results []queue.OpResult
 	return results
 }
 
+// reportDuplicates queues the notices of Publisher.ReportDuplicates. It must precede complete. A publish to several groups
+// gets its notice once the last of them has reported a duplicate.
+func (f *inFlight) reportDuplicates(ranges []confirmRange, results []queue.OpResult) {
+	f.outbox.Lock()
+	defer f.outbox.Unlock()
+	finder := rangeFinder{ranges}
+	for i := range results {
+		r := finder.find(results[i].Op)
+		if !results[i].IsDuplicate() || r == nil || r.to.appendDuplicate == nil {
+			continue
+		}
+		if shared := r.shared; shared != nil {
+			shared.storing--
+			if shared.storing > 0 {
+				continue
+			}
+		}
+		tag := r.first + uint64(results[i].Op-r.op)
+		f.outbox.Put(func(dst []byte) []byte { return r.to.appendDuplicate(dst, tag) })
+	}
+}
+
 // awaitCompleted waits until nothing is in flight, and the writer has taken all confirms. It returns false
 // if the connection closes first.
 func (f *inFlight) awaitCompleted() bool {

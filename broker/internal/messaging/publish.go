@@ -325,7 +325,7 @@ func (p *Publisher) enqueueToTargets(r *routing.Route, tag uint64, properties, b
 	in := &p.incoming
 	var shared *sharedConfirm // collects the outcomes of several groups for one confirm
 	if tag != 0 && len(r.Targets) > 1 {
-		shared = &sharedConfirm{left: len(r.Targets), possible: len(r.Targets)}
+		shared = &sharedConfirm{left: len(r.Targets), possible: len(r.Targets), storing: len(r.Targets)}
 	}
 	for i := range r.Targets {
 		t := &r.Targets[i]

@@ -2,6 +2,7 @@ package messaging
 
 import (
 	"context"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
@@ -29,6 +30,8 @@ const (
 	Released
 	// SetAside is like Released, but the message pauses before its next delivery. It needs topology.SetAsideLevel.
 	SetAside
+	// AckedByReceipt ends a delivery whose message a transaction has removed: see Receipt. It is not counted again.
+	AckedByReceipt
 )
 
 // Settle settles the delivery with the given tag. If multiple is set, it also settles all earlier
@@ -72,7 +75,9 @@ func (ch *Channel) RequeueAll() {
 // GiveUp is a consumer's request to give up on a delivery.
 type GiveUp struct {
 	Tag    uint64
-	Reason entry.Annotations // for the dead letter
+	Reason entry.Annotations // for the dead letter, or for the message that pauses for the time Pause
+	// Pause, if positive, gives up only for that long. The message then counts as failed, and is not dead-lettered.
+	Pause time.Duration
 	// RoutingKey and Headers are the message's own. The channel doesn't keep them, and the log may be on another broker.
 	// A client gains nothing by false values, because it may reject the message anyway.
 	RoutingKey string
@@ -97,33 +102,37 @@ type GivenUp struct {
 	Followers   uint32
 }
 
-// GiveUp dead-letters a delivery or sets it aside, and calls answer, perhaps on another goroutine. It waits for the
+// GiveUp dead-letters a delivery or makes it pause, and calls answer, perhaps on another goroutine. It waits for the
 // queue's group only if it must count followers.
 func (ch *Channel) GiveUp(ctx context.Context, g GiveUp, answer func(GivenUp)) error {
 	d, known := ch.unacked.peek(g.Tag)
-	from := d.channelQueue
+	from, level := d.channelQueue, ch.conn.service.metadata.FormatLevel()
 	switch {
 	case !known || from == nil || from.stream != nil || ch.transactions.open != nil:
 		answer(GivenUp{Fate: StillUnacked})
+	case g.Pause > 0 && level < topology.ChosenPauseLevel:
+		answer(GivenUp{Fate: StillUnacked})
+	case g.Pause > 0:
+		_ = ch.RequeueAfter(g.Tag, Requeued, g.Pause, g.Reason) // The tag is known.
+		ch.answerPaused(ctx, g.Tag, from, answer)
 	case from.hasDeadLetterRoute(&g):
 		ch.SettleAnnotated(g.Tag, Rejected, g.Reason)
 		answer(GivenUp{Fate: DeadLettered})
-	case ch.conn.service.metadata.FormatLevel() < topology.SetAsideLevel:
+	case level < topology.SetAsideLevel:
 		answer(GivenUp{Fate: StillUnacked})
 	default:
-		return ch.setAside(ctx, g.Tag, from, answer)
+		_ = ch.Settle(g.Tag, false, SetAside) // The tag is known.
+		ch.answerPaused(ctx, g.Tag, from, answer)
 	}
 	return nil
 }
 
-func (ch *Channel) setAside(ctx context.Context, tag uint64, from *channelQueue, answer func(GivenUp)) error {
-	if err := ch.Settle(tag, false, SetAside); err != nil {
-		return err
-	}
+// answerPaused answers for a delivery that has just been settled with a pause.
+func (ch *Channel) answerPaused(ctx context.Context, tag uint64, from *channelQueue, answer func(GivenUp)) {
 	header := from.queue.GroupHeader()
 	if header == "" {
 		answer(GivenUp{Fate: Paused})
-		return nil
+		return
 	}
 	ch.run(ctx, func(ctx context.Context) error {
 		if err := ch.awaitDispatched(ctx, from.buffer.group); err != nil {
@@ -132,7 +141,6 @@ func (ch *Channel) setAside(ctx context.Context, tag uint64, from *channelQueue,
 		answer(GivenUp{Fate: Paused, GroupHeader: header, Followers: uint32(ch.unacked.lastTag() - tag)})
 		return nil
 	})
-	return nil
 }
 
 // awaitDispatched waits until each delivery has its tag that the group sent before it got the submissions so far.

@@ -154,6 +154,9 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	if len(o.Ops) > 0 {
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}
+	if len(o.Ops) > 0 && o.Err == nil {
+		from.inFlight.reportDuplicates(s.confirms, o.Ops)
+	}
 	isRefused := o.Err == nil && refusals(o.Ops)
 	if isRefused {
 		s.confirms = splitRefused(s.confirms, o.Ops)

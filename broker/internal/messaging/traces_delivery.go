@@ -145,7 +145,7 @@ func (ch *Channel) TraceEnd(tag uint64, step *traces.Step) {
 // traceOutcome reports the end of a delivery that the client has settled.
 func (s *channelQueue) traceOutcome(id entry.MessageID, to Outcome) {
 	switch to {
-	case Acked:
+	case Acked, AckedByReceipt:
 		s.traceEnd(id, traces.Acked, "")
 	case Rejected:
 		s.traceEnd(id, traces.Rejected, "")

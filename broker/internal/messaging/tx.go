@@ -48,6 +48,9 @@ type transaction struct {
 	// refusal is set if a publish was unrefreshed, which means that its wait for an up-to-date topology has failed.
 	// The commit then submits nothing, and fails.
 	refusal error
+	// firstReturn is the size of the first return in the field returns. hasReceipt is set by AckReceipt.
+	firstReturn int
+	hasReceipt  bool
 }
 
 // transactions owns a channel's open transaction, and gives its memory back if it is dropped.
@@ -90,7 +93,7 @@ type txPart struct {
 
 // txSettlement is a delivery that was acked, nacked or rejected.
 type txSettlement struct {
-	tag      uint64
+	tag      uint64 // 0 for the ack of a Receipt
 	delivery unackedDelivery
 	to       Outcome
 }
@@ -115,6 +118,7 @@ func (tx *transaction) publish(from *Publisher, r *routing.Route, properties, bo
 		before := len(tx.returns)
 		tx.returns = from.channel.appendReturn(tx.returns, r, properties, body)
 		added = len(tx.returns) - before
+		tx.firstReturn = cmp.Or(tx.firstReturn, added)
 	}
 	for i := range r.Targets {
 		t := &r.Targets[i]
@@ -213,6 +217,10 @@ func (ch *Channel) Commit(ctx context.Context, answer func()) error {
 		return amqp.PreconditionFailed("channel is not transactional")
 	}
 	tx := ch.transactions.open
+	if tx.refusal == nil && tx.hasReceipt && len(tx.returns) > 0 { // The ack would count, and the result would be lost.
+		ch.Send(func(dst []byte) []byte { return append(dst, tx.returns[:tx.firstReturn]...) })
+		tx.refusal = amqp.PreconditionFailed("transaction not committed: a mandatory message reaches no queue")
+	}
 	if tx.refusal != nil {
 		// The error closes the channel, which requeues the messages that the transaction has settled. That must not
 		// count against their delivery limit. Rollback would make them unacked again, and the close counts each unacked
@@ -342,6 +350,9 @@ func (ch *Channel) Rollback() error {
 	ch.transactions.drop()
 	ch.transactions.begin()
 	for _, s := range settled {
+		if s.tag == 0 {
+			continue
+		}
 		ch.unacked.restore(s.tag, s.delivery)
 		from := s.delivery.channelQueue
 		// The checks for the consumer timeout may have stopped while the delivery counted as settled. Restart them.

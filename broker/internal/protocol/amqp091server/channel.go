@@ -13,6 +13,8 @@ type channel struct {
 	pending amqp.MethodID // the latest method that may wait
 	number  uint16
 	closed  bool // the client has sent channel.close; only the reader uses this field
+	// confirms is set once the client has sent confirm.select.
+	confirms bool
 	// early is a count of the connection's received bytes, taken before the broker sent its close-ok.
 	early  uint64
 	answer transport.Answer // to a basic.cancel; any goroutine may use it

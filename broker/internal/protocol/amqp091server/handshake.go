@@ -39,11 +39,12 @@ var errAMQP10 = errors.New("the client speaks AMQP 1.0")
 
 // session holds the parameters negotiated in the handshake.
 type session struct {
-	mechanism      string
-	channelMax     uint16
-	frameMax       uint32
-	can            capabilities
-	ignoresCancels bool
+	mechanism       string
+	channelMax      uint16
+	frameMax        uint32
+	can             capabilities
+	ignoresCancels  bool
+	hearsDuplicates bool // see duplicatesProperty
 }
 
 // capabilities lists the optional parts of the protocol that a client understands.
@@ -94,6 +95,7 @@ func serverProperties(c Config) amqp.Table {
 			"mirrormq_named_readers":       true,
 			entry.ReleaseCapability:        true,
 			reasonsCapability:              true,
+			receiptsCapability:             true,
 		},
 		// Clients choose their behaviour by product and version. For example, if the product is not
 		// RabbitMQ, kombu assumes that the whole connection shares one prefetch limit.
@@ -259,6 +261,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	s := &c.session
 	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
 	s.ignoresCancels = ignoresCancels(ok.ClientProperties, s.can)
+	s.hearsDuplicates = ok.ClientProperties[duplicatesProperty] == true
 	// The Rust client lapin writes nothing between connection.blocked and connection.unblocked, and RabbitMQ
 	// tolerates that. Only the product name distinguishes lapin from a client that hangs.
 	c.heartbeat.PausesWhileBlocked = ok.ClientProperties["product"] == "lapin"

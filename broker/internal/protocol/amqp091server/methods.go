@@ -116,8 +116,8 @@ func (ch *channel) topologyMethod(ctx context.Context, m amqp.Method) error {
 			Source: m.Source, Destination: m.Destination, ToExchange: true, RoutingKey: m.RoutingKey, Arguments: m.Arguments,
 		}, ch.later(m.NoWait, &amqp.ExchangeUnbindOk{}))
 	case *amqp.QueueDeclare:
-		if isReasonsRequest(m) {
-			return ch.reasonsRequest(ctx, m)
+		if isExtension(m) {
+			return ch.extension(ctx, m)
 		}
 		return ch.Declarer.DeclareQueue(ctx, declare.QueueSpec{
 			Name: m.Queue, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: m.Arguments,
@@ -161,7 +161,7 @@ func (ch *channel) basicMethod(ctx context.Context, m amqp.Method) error {
 	case *amqp.BasicRecoverAsync:
 		return ch.basicRecover(m.Requeue)
 	case *amqp.ConfirmSelect:
-		return ch.replyOrFail(ch.EnableConfirms(), m.NoWait, &amqp.ConfirmSelectOk{})
+		return ch.replyOrFail(ch.confirmSelect(), m.NoWait, &amqp.ConfirmSelectOk{})
 	case *amqp.TxSelect:
 		return ch.replyOrFail(ch.EnableTransactions(), false, &amqp.TxSelectOk{})
 	case *amqp.TxCommit:

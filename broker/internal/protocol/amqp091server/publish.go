@@ -1,9 +1,33 @@
 package amqp091server
 
 import (
+	"strconv"
+
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
+
+// duplicatesProperty is a client property. With it, a basic.return without content precedes the confirm of a publish that
+// its queues have dropped because of its deduplication key. The return has the reply code 200, and the confirm's tag as
+// its routing key.
+const duplicatesProperty = "mirrormq_hears_duplicates"
+
+func (ch *channel) confirmSelect() error {
+	if !ch.confirms && ch.conn.session.hearsDuplicates {
+		ch.Publisher.ReportDuplicates(ch.appendDuplicate)
+	}
+	ch.confirms = true
+	return ch.EnableConfirms()
+}
+
+func (ch *channel) appendDuplicate(dst []byte, tag uint64) []byte {
+	if !ch.IsOpen() {
+		return dst
+	}
+	const noProperties = "\x00\x00"
+	dst = amqp.AppendReturn(dst, ch.number, amqp.CodeReplySuccess, "DUPLICATE", nil, strconv.AppendUint(nil, tag, 10))
+	return amqp.AppendHeader(dst, ch.number, 0, []byte(noProperties))
+}
 
 // basicPublish begins a publish. The content follows in contentHeader and contentBody.
 func (ch *channel) basicPublish(arguments []byte) error {

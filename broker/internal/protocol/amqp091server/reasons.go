@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -12,36 +13,76 @@ import (
 	"github.com/mirrormq/mirrormq/internal/wire/convert"
 )
 
-// AMQP 0-9-1 can't say why a message is rejected, and can't give a message back without blame. Three requests add that.
-// Client libraries can't send new methods, so each request is a passive queue.declare of a reserved name. A publish
-// could carry the reason too, but an alarm would block it, and all acks behind it.
+// AMQP 0-9-1 can't say why a message is rejected, can't give a message back without blame or with a pause, and can't ack
+// it on another connection. The requests in this file add that. Client libraries can't send new methods, so each request
+// is a passive queue.declare of a reserved name. A publish could carry the arguments too, but an alarm would block it,
+// and all acks behind it.
 //
-// Each request settles the delivery in its argument delivery-tag. docs/reference/queue-rules.md describes them.
+// Each request but ackRequest concerns the delivery in its argument delivery-tag. docs/reference/queue-rules.md
+// describes them.
 const (
-	// reasonsCapability announces the requests.
+	// reasonsCapability announces the next four requests.
 	reasonsCapability = "mirrormq_rejection_reasons"
 	// rejectRequest rejects the delivery. Its dead letter gains the table in the argument headers.
 	rejectRequest = "amq.mirrormq.reject"
 	// giveUpRequest does the same if the dead letter would reach a queue, and otherwise sets the message aside.
 	giveUpRequest = "amq.mirrormq.give-up"
+	// retryRequest requeues the message as failed. It gains the headers, and pauses for the milliseconds in the argument pause.
+	retryRequest = "amq.mirrormq.retry"
 	// releaseRequest requeues the message, which counts for nothing.
 	releaseRequest = "amq.mirrormq.release"
+
+	// receiptsCapability announces the next three requests: see messaging.Receipt.
+	receiptsCapability = "mirrormq_receipts"
+	// receiptRequest answers with the delivery's receipt.
+	receiptRequest = "amq.mirrormq.receipt"
+	// ackRequest adds an ack to the open transaction. Its arguments are queue and receipt.
+	ackRequest = "amq.mirrormq.ack"
+	// ackedRequest ends a delivery whose receipt has been acked.
+	ackedRequest = "amq.mirrormq.acked"
 )
 
-func isReasonsRequest(m *amqp.QueueDeclare) bool {
-	return m.Passive && (m.Queue == rejectRequest || m.Queue == giveUpRequest || m.Queue == releaseRequest)
+// maxPause is ten years in milliseconds.
+const maxPause = 315_360_000_000
+
+func isExtension(m *amqp.QueueDeclare) bool {
+	switch m.Queue {
+	case rejectRequest, giveUpRequest, retryRequest, releaseRequest, receiptRequest, ackRequest, ackedRequest:
+		return m.Passive
+	}
+	return false
 }
 
-// reasonsRequest answers any of the requests.
-func (ch *channel) reasonsRequest(ctx context.Context, m *amqp.QueueDeclare) error {
+// extension answers any of the requests.
+func (ch *channel) extension(ctx context.Context, m *amqp.QueueDeclare) error {
+	answer := &amqp.QueueDeclareOk{Queue: m.Queue}
+	if m.Queue == ackRequest {
+		queue, _ := m.Arguments["queue"].(string)
+		receipt, _ := m.Arguments["receipt"].(string)
+		return ch.replyOrFail(ch.AckReceipt(queue, messaging.Receipt(receipt)), m.NoWait, answer)
+	}
 	tag, _ := amqp.Integer(m.Arguments["delivery-tag"])
 	if tag <= 0 {
 		return amqp.PreconditionFailed("%s needs a positive integer in the argument 'delivery-tag'", m.Queue)
 	}
-	answer := &amqp.QueueDeclareOk{Queue: m.Queue}
-	if m.Queue == releaseRequest {
+	switch m.Queue {
+	case releaseRequest:
 		return ch.replyOrFail(ch.Settle(uint64(tag), false, messaging.Released), m.NoWait, answer)
+	case ackedRequest:
+		return ch.replyOrFail(ch.Settle(uint64(tag), false, messaging.AckedByReceipt), m.NoWait, answer)
+	case receiptRequest:
+		receipt, isUnacked := ch.ReceiptOf(uint64(tag))
+		answer.Queue = string(receipt)
+		if isUnacked {
+			answer.MessageCount = 1
+		}
+		return ch.replyOrFail(nil, m.NoWait, answer)
 	}
+	return ch.settleWithHeaders(ctx, uint64(tag), m)
+}
+
+// settleWithHeaders answers the requests that add headers to a message.
+func (ch *channel) settleWithHeaders(ctx context.Context, tag uint64, m *amqp.QueueDeclare) error {
 	headers, hasHeaders := m.Arguments["headers"].(amqp.Table)
 	if !hasHeaders {
 		return amqp.PreconditionFailed("%s needs a table in the argument 'headers'", m.Queue)
@@ -50,12 +91,20 @@ func (ch *channel) reasonsRequest(ctx context.Context, m *amqp.QueueDeclare) err
 	if err != nil {
 		return err
 	}
-	if m.Queue == rejectRequest {
-		return ch.replyOrFail(ch.RejectAnnotated(uint64(tag), reason), m.NoWait, answer)
+	request := messaging.GiveUp{Tag: tag, Reason: reason}
+	switch m.Queue {
+	case rejectRequest:
+		return ch.replyOrFail(ch.RejectAnnotated(tag, reason), m.NoWait, &amqp.QueueDeclareOk{Queue: m.Queue})
+	case retryRequest:
+		pause, _ := amqp.Integer(m.Arguments["pause"])
+		if pause < 1 || pause > maxPause {
+			return amqp.PreconditionFailed("%s needs 1 to %d milliseconds in the argument 'pause'", m.Queue, int64(maxPause))
+		}
+		request.Pause = time.Duration(pause) * time.Millisecond
+	default:
+		request.RoutingKey, _ = m.Arguments["routing-key"].(string)
+		request.Headers, _ = m.Arguments["message-headers"].(amqp.Table)
 	}
-	request := messaging.GiveUp{Tag: uint64(tag), Reason: reason}
-	request.RoutingKey, _ = m.Arguments["routing-key"].(string)
-	request.Headers, _ = m.Arguments["message-headers"].(amqp.Table)
 	return ch.GiveUp(ctx, request, func(g messaging.GivenUp) {
 		ch.replyUnless(m.NoWait, &amqp.QueueDeclareOk{Queue: g.GroupHeader, MessageCount: uint32(g.Fate), ConsumerCount: g.Followers})
 	})

@@ -48,7 +48,7 @@ func (f *fates) answered(letters []int32, o raftgroup.Outcome) {
 		return
 	}
 	for _, r := range o.Ops {
-		if r.Op >= 0 && r.Op < len(letters) {
+		if r.Code != queue.OK && r.Op >= 0 && r.Op < len(letters) {
 			f.turnDown(letters[r.Op], r.Code)
 		}
 	}

@@ -103,6 +103,7 @@ type joinedOutcome struct {
 	isCommitted bool             // no part has only reached a weak quorum
 	results     []queue.OpResult // by the ordinals of the whole submission
 	found       map[int]bool     // the ops that have found a queue in some part
+	stored      map[int]bool     // the ops that have no result in some part
 }
 
 // add takes the outcome of a part whose ops have the given ordinals. The last call completes the submission.
@@ -119,8 +120,12 @@ func (j *joinedOutcome) add(ordinals []int, o raftgroup.Outcome) {
 		j.results = append(j.results, r)
 	}
 	for i, ordinal := range ordinals {
-		if !missing[i] {
+		isMissing, hasResult := missing[i]
+		if !isMissing {
 			base.Put(&j.found, ordinal, true)
+		}
+		if !hasResult {
+			base.Put(&j.stored, ordinal, true)
 		}
 	}
 	j.left--
@@ -132,9 +137,11 @@ func (j *joinedOutcome) add(ordinals []int, o raftgroup.Outcome) {
 }
 
 // complete gives each op one result. A publish may have been in several parts. It lacks its queues only if it did so
-// in all of them, and fails if it has failed in any.
+// in all of them, is a duplicate only if none has stored it, and fails if it has failed in any.
 func (j *joinedOutcome) complete() {
-	results := slices.DeleteFunc(j.results, func(r queue.OpResult) bool { return r.Code == queue.NoQueue && j.found[r.Op] })
+	results := slices.DeleteFunc(j.results, func(r queue.OpResult) bool {
+		return (r.Code == queue.NoQueue && j.found[r.Op]) || (r.IsDuplicate() && j.stored[r.Op])
+	})
 	slices.SortStableFunc(results, func(a, b queue.OpResult) int { return cmp.Or(cmp.Compare(a.Op, b.Op), cmp.Compare(b.Code, a.Code)) })
 	j.outcome.Ops = slices.CompactFunc(results, func(a, b queue.OpResult) bool { return a.Op == b.Op })
 	if !j.isCommitted {
