@@ -5,7 +5,9 @@ import (
 	"crypto/rand"
 	"fmt"
 	"maps"
+	"math"
 	"sync"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -16,7 +18,7 @@ import (
 // connection nor a consumer timeout concerns the message. With other brokers the consumer leaves the message unacked,
 // because a requeue would bring it back at once, and would count against the queue's delivery limit.
 
-// The message count in the answer to giveUpRequest. Any other count says that the delivery is still unacked.
+// The message count in the answer to giveUpRequest or retryRequest. Any other count says that the delivery is still unacked.
 const (
 	wasDeadLettered = 1
 	wasSetAside     = 2
@@ -48,6 +50,46 @@ func (k *consumer) deadLetterOrSetAside(ctx context.Context, d *Delivery, cause 
 		return
 	}
 	_ = d.settle(alreadySent) // The broker has the outcome, even if the connection is gone now.
+}
+
+// pausedHeader holds the attempts that a message had before its latest pause from RetryIn.
+const pausedHeader = "x-attempts-before-pause"
+
+// pauseInQueue lets MirrorMQ requeue a failed delivery with a pause. It returns false if the consumer still has the
+// delivery. It waits for the answer, which costs one round trip.
+func (d *Delivery) pauseInQueue(ctx context.Context, pause time.Duration) bool {
+	s := d.subscription
+	if s.noAck || !s.session.has(reasonsCapability) {
+		return false
+	}
+	request := arguments{"delivery-tag": int64(d.tag), "headers": Headers{pausedHeader: int64(d.Attempt)}}
+	request.addTime("pause", pause)
+	answer, err := s.declarePassive(ctx, retryRequest, Headers(request))
+	if err != nil { // The subscription ends, and the broker delivers the message again.
+		d.discardIfStale()
+		return true
+	}
+	if answer.Messages != wasSetAside {
+		return false
+	}
+	s.counts.retried.Add(1)
+	s.followers.note(d, answer.Name, uint64(answer.Consumers))
+	_ = d.settle(alreadySent) // The broker has the outcome, even if the connection is gone now.
+	return true
+}
+
+// cutPausedAttempts removes pausedHeader from a delivery, and returns its value. A dead letter or a copy may have the
+// header too, but begins its attempts anew.
+func cutPausedAttempts(d *amqp091.Delivery) int {
+	n, has := d.Headers[pausedHeader].(int64)
+	if !has {
+		return 0
+	}
+	delete(d.Headers, pausedHeader)
+	if !d.Redelivered {
+		return 0
+	}
+	return int(min(max(n, 0), math.MaxInt32-1))
 }
 
 // routingHeaders returns the headers by which the broker may route a delivery's dead letter. It leaves out what the

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -12,6 +13,9 @@ import (
 // directReplyTo is the pseudo-queue of direct reply-to. A broker delivers a reply only to the channel
 // that published the request, so a producer consumes replies on its own channel.
 const directReplyTo = "amq.rabbitmq.reply-to"
+
+// replyErrorHeader holds the text of a ServerError in a reply.
+const replyErrorHeader = "x-reply-error"
 
 // call is a request that waits for its reply. The producer's mutex guards it until done is closed.
 type call struct {
@@ -23,13 +27,15 @@ type call struct {
 }
 
 // Call publishes a request and returns its reply. It replaces the request's ReplyTo and CorrelationID,
-// and ignores DropUnroutable. The responder answers with Reply, or publishes to the queue named in
-// ReplyTo, with the same CorrelationID. Many goroutines can call at once. Call uses direct reply-to, so
+// and ignores DropUnroutable. The server is Client.Serve, or any program that publishes to the queue named
+// in ReplyTo, with the same CorrelationID. Many goroutines can call at once. Call uses direct reply-to, so
 // it needs no queue of its own.
 //
-// Call waits until ctx ends, and at most for the producer's Timeout. It returns:
+// Call waits until ctx ends, and at most for the producer's Timeout. That time is also the request's default TTL, so
+// that no server gets a request for which nobody waits. Call returns:
+//   - a *ServerError if the server has answered with an error, in the header x-reply-error;
+//   - an *UnroutableError at once if the request is routed to no queue, as when no Serve runs;
 //   - ErrNoReply, wrapped with the cause, if the request was sent and may have been handled;
-//   - an *UnroutableError at once if the request is routed to no queue;
 //   - the other errors of Publish if the request was refused or not sent.
 //
 // A reply can't outlive the producer's channel. So the calls that wait fail with ErrNoReply as soon as
@@ -45,6 +51,9 @@ func (p *Producer) Call(ctx context.Context, request Message) (Message, error) {
 	}
 	c := &call{id: rand.Text(), done: make(chan struct{})}
 	request.ReplyTo, request.CorrelationID, request.DropUnroutable = directReplyTo, c.id, false
+	if deadline, has := ctx.Deadline(); has && request.TTL == 0 && request.Delay == 0 {
+		request.TTL = min(max(time.Until(deadline), 0)+time.Millisecond, maxTTL)
+	}
 	record := &pending{message: request, call: c}
 	p.mu.Lock()
 	p.mu.calls[c.id] = c
@@ -70,7 +79,74 @@ func (p *Producer) Call(ctx context.Context, request Message) (Message, error) {
 	return c.reply, c.err
 }
 
-// Reply publishes the reply to a request, and returns as Publish does. It replaces the reply's
+// Serve answers the requests of Producer.Call in a queue, until ctx ends. It consumes and returns as Consume does. The
+// function's result is the reply. Its error or panic reaches the caller as a *ServerError, and gets no retry.
+//
+// If the queue is missing, Serve creates it with AutoDelete. So the queue ends with its last server, and calls then fail
+// at once. If requests should wait for a server instead, declare the queue first.
+//
+// The default Prefetch is the Concurrency, so that a request waits in the queue, where it can expire.
+func (c *Client) Serve(ctx context.Context, queue string, config ConsumerConfig, respond func(ctx context.Context, request *Delivery) (Message, error)) error {
+	setDefault(&config.Prefetch, max(config.Concurrency, 1))
+	err := c.serve(ctx, queue, config, respond)
+	if ctx.Err() != nil && !errors.Is(err, ErrAbandoned) {
+		return nil
+	}
+	return err
+}
+
+// responder is the function that Serve calls.
+type responder = func(context.Context, *Delivery) (Message, error)
+
+func (c *Client) serve(ctx context.Context, queue string, config ConsumerConfig, respond responder) error {
+	p, err := c.awaitProducer(ctx, "reply", c.config.Observer)
+	if err != nil {
+		return err
+	}
+	defer p.closeSoon()
+	handler := func(handling context.Context, d *Delivery) error {
+		return p.respond(phases{caller: ctx, handling: handling}, d, respond)
+	}
+	for {
+		if err := c.Consume(ctx, queue, config, handler); KindOf(err) != KindNoQueue {
+			return err
+		}
+		// Client.Declare would create the queue on each new connection, even without a server.
+		if err := c.call(ctx, Queue{Name: queue, Type: ClassicQueue, AutoDelete: true}.declare); err != nil {
+			return err
+		}
+	}
+}
+
+// respond answers one request, and returns the result for its consumer.
+func (p *Producer) respond(run phases, request *Delivery, respond responder) error {
+	if request.ReplyTo == "" {
+		return p.Reply(run.handling, request, Message{}) // This is an error.
+	}
+	var reply Message
+	failed := func() (err error) {
+		defer catchPanic(&err)
+		reply, err = respond(run.handling, request)
+		return readable(err)
+	}()
+	if failed != nil && p.client.isInterrupted(run, failed) {
+		return failed // Another server gets the request.
+	}
+	if failed == nil {
+		failed = p.Reply(run.handling, request, reply)
+		if !errors.Is(failed, ErrInvalid) && !isRefusal(failed) {
+			return failed
+		}
+	}
+	if err := p.Reply(run.handling, request, Message{Headers: Headers{replyErrorHeader: shortText(failed)}}); err != nil {
+		return err
+	}
+	_ = request.Ack() // If this fails, the function has settled the request, or the broker delivers it again.
+	return failed     // The observer sees it, and the consumer logs a panic.
+}
+
+// Reply publishes the reply to a request, for a server that needs more control than Serve gives. It returns as
+// Publish does. It replaces the reply's
 // Exchange, RoutingKey and CorrelationID. A reply whose caller is gone is dropped without an error.
 //
 // If the request has no ReplyTo, Reply returns ErrInvalid. If a Handler returns that error, the request
@@ -120,9 +196,15 @@ func (p *Producer) listen(ch *channel) {
 func (p *Producer) answer(d *amqp091.Delivery) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if c := p.mu.calls[d.CorrelationId]; c != nil {
-		p.endCall(c, newMessage(d), nil)
+	c := p.mu.calls[d.CorrelationId]
+	if c == nil {
+		return
 	}
+	var err error
+	if text, failed := d.Headers[replyErrorHeader].(string); failed {
+		err = &ServerError{text}
+	}
+	p.endCall(c, newMessage(d), err)
 }
 
 // stopListening handles the end of a channel's reply consumer.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -185,4 +186,67 @@ func TestACallCrossesTheClusterAndSurvivesABroker(t *testing.T) {
 		}
 		return err == nil
 	})
+}
+
+func TestServeAnswersOnlyWhileItRuns(t *testing.T) {
+	parallel(t)
+	c := dial(t, start(t), logged(t))
+	p := producer(t, c, client.ProducerConfig{})
+	call := func(body string) (client.Message, error) {
+		return p.Call(deadline(t), client.Message{RoutingKey: "q", Body: []byte(body)})
+	}
+	lacksServer := func(body string) bool {
+		_, err := call(body)
+		_, is := errors.AsType[*client.UnroutableError](err)
+		return is
+	}
+	if !lacksServer("early") {
+		t.Error("a call before Serve got no *UnroutableError")
+	}
+	served := map[string]int{}
+	stop := inBackground(t, func(ctx context.Context) error {
+		return c.Serve(ctx, "q", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) (client.Message, error) {
+			served[string(d.Body)]++
+			switch string(d.Body) {
+			case "error":
+				return client.Message{}, errors.New("out of tea")
+			case "panic":
+				panic("out of cups")
+			case "invalid":
+				return client.Message{TTL: -1}, nil
+			}
+			return d.Message, nil
+		})
+	})
+	wait.For(t, "the server", func() bool { return !lacksServer("first") })
+	wantEcho(t, p, "echo")
+	for body, want := range map[string]string{"error": "out of tea", "panic": "out of cups", "invalid": "TTL"} {
+		_, err := call(body)
+		if failed, is := errors.AsType[*client.ServerError](err); !is || !strings.Contains(failed.Text, want) {
+			t.Errorf("the call %q ended with %v, want a *ServerError with %q", body, err, want)
+		}
+	}
+	stop()
+	if got, want := fmt.Sprint(served), "map[echo:1 error:1 first:1 invalid:1 panic:1]"; got != want {
+		t.Errorf("the server got %s, want %s", got, want)
+	}
+	wait.For(t, "the queue's end", func() bool {
+		_, err := c.Inspect(deadline(t), "q")
+		return client.KindOf(err) == client.KindNoQueue
+	})
+	if !lacksServer("late") {
+		t.Error("a call after Serve got no *UnroutableError")
+	}
+}
+
+func TestARequestLivesOnlyAsLongAsItsCall(t *testing.T) {
+	parallel(t)
+	c := setup(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	request, ended := unanswered(ctx, t, producer(t, c, client.ProducerConfig{Timeout: time.Hour}), c)
+	if request.TTL <= time.Hour/2 || request.TTL > time.Hour+time.Millisecond {
+		t.Errorf("the request's TTL is %v, want the hour for which its call waits", request.TTL)
+	}
+	cancel()
+	await(t, ended, "the call's end")
 }

@@ -46,6 +46,14 @@ func (c Confirmation) Wait(ctx context.Context) error {
 	}
 }
 
+// Duplicate reports whether the message is confirmed, and all its queues have dropped it because they know its
+// deduplication key. True is certain. False is not: the broker can't tell while a queue changes its leader, or at an ack
+// quorum below the majority. RabbitMQ, and MirrorMQ before 0.8.0, never tell.
+func (c Confirmation) Duplicate() bool {
+	r := c.pending()
+	return r.promise.kept() && r.duplicate
+}
+
 // promise signals that a message has its result. A resolved promise is called "kept". A promise
 // allocates its channel only when a caller waits, because most callers ask for the result only
 // after it has arrived.

@@ -14,7 +14,7 @@ type Delivery struct {
 	// promise that: RabbitMQ never can, nor can MirrorMQ with a weakened --fsync.
 	Identity string
 	// Attempt counts the handler's calls for this delivery, starting at 1. With
-	// ConsumerConfig.RetryPauses, it includes the calls before the pauses.
+	// ConsumerConfig.RetryPauses or RetryIn, it includes the calls before the pauses.
 	Attempt int
 
 	subscription *subscription
@@ -22,10 +22,13 @@ type Delivery struct {
 	routingKey   string // as it was received
 	settled      bool
 	original     *Message // the message before the handler saw it; set only with RetryPauses
+	// pausedAttempts counts the attempts before the message paused in its queue: see pausedHeader.
+	pausedAttempts int
 }
 
 // Ack removes the message from its queue. It returns ErrSettled if the delivery is already settled,
-// or ErrStale if the connection is gone and the message will be delivered again.
+// or ErrStale if the connection is gone and the message will be delivered again. It doesn't wait for the
+// broker: see AckAndWait.
 func (d *Delivery) Ack() error { return d.settle(ack) }
 
 // Reject removes the message from its queue and dead-letters it. Without a dead-letter exchange the
@@ -44,11 +47,8 @@ func (d *Delivery) settle(how settlement) error { return d.settleWith(how, nil) 
 
 // settleWith is like settle. The reason, if any, holds the headers for the dead letter of a rejection.
 func (d *Delivery) settleWith(how settlement, reason Headers) error {
-	if d.subscription == nil {
-		return invalid("a Delivery that no consumer has received can't be settled")
-	}
-	if d.settled {
-		return ErrSettled
+	if err := d.checkUnsettled(); err != nil {
+		return err
 	}
 	d.settled = true
 	s := d.subscription
@@ -60,12 +60,22 @@ func (d *Delivery) settleWith(how settlement, reason Headers) error {
 		return ErrStale
 	}
 	switch how {
-	case ack:
+	case ack, ackedByReceipt:
 		s.counts.acked.Add(1)
 	case reject:
 		s.counts.rejected.Add(1)
 	case requeue, failure, release:
 		s.counts.requeued.Add(1)
+	}
+	return nil
+}
+
+func (d *Delivery) checkUnsettled() error {
+	switch {
+	case d == nil || d.subscription == nil:
+		return invalid("a Delivery that no consumer has received can't be settled")
+	case d.settled:
+		return ErrSettled
 	}
 	return nil
 }

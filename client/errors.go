@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -40,7 +41,7 @@ var (
 	// arrive any more. The request may have been handled, or may still be handled.
 	ErrNoReply = errors.New("client: no reply")
 	// ErrStale is returned when a delivery is settled after its connection is gone. The broker
-	// delivers the message again.
+	// delivers the message again. AckAndWait and PublishAndAck also return it after a consumer timeout.
 	ErrStale = errors.New("client: the delivery's connection is gone")
 	// ErrSettled is returned when a delivery is settled a second time.
 	ErrSettled = errors.New("client: the delivery is already settled")
@@ -109,6 +110,43 @@ func Reject(err error) error {
 	}
 	return &rejection{err}
 }
+
+// postponement wraps a handler's error to choose the pause before the next attempt.
+type postponement struct {
+	error
+	pause time.Duration
+}
+
+func (p *postponement) Unwrap() error { return p.error }
+
+// RetryIn wraps a handler's error, which may be nil, to choose the pause before the next attempt: from 1 ms to 47 days.
+// The attempt counts like any other, so no retry follows the last one.
+//
+// The message waits in the broker, and the consumer handles other messages meanwhile. Without
+// ConsumerConfig.RetryPauses, it counts as failed for the queue's DeliveryLimit, and the pause needs MirrorMQ 0.8.0. With
+// other brokers, the handler's goroutine then waits instead.
+func RetryIn(pause time.Duration, err error) error {
+	if err == nil {
+		err = errors.New("client: the handler has asked for a retry")
+	}
+	return &postponement{err, min(max(pause, time.Millisecond), maxDelay)}
+}
+
+// chosenPause returns the pause of RetryIn, or 0 if err has none.
+func chosenPause(err error) time.Duration {
+	if p, is := errors.AsType[*postponement](err); is {
+		return p.pause
+	}
+	return 0
+}
+
+// ServerError is returned by Call if the function given to Serve has failed.
+type ServerError struct {
+	// Text is the text of that function's error, cut to 1,024 bytes.
+	Text string
+}
+
+func (e *ServerError) Error() string { return "client: the server has failed: " + e.Text }
 
 // errUnmatched matches no other error, so a search for it visits all that an error wraps.
 var errUnmatched = errors.New("client: unmatched")

@@ -19,6 +19,7 @@ func (c *Client) HideDelays() {
 	capabilities, _ := c.consuming.now().conn.Properties["capabilities"].(Headers)
 	delete(capabilities, delaysCapability)
 	delete(capabilities, reasonsCapability)
+	delete(capabilities, receiptsCapability)
 }
 
 // WaitingCalls returns how many calls the producer remembers.
@@ -33,3 +34,6 @@ func (c *Client) HideNamedReaders() {
 	capabilities, _ := c.consuming.now().conn.Properties["capabilities"].(Headers)
 	delete(capabilities, namedReadersCapability)
 }
+
+// DefaultPrefetch is the prefetch of a consumer that sets none.
+const DefaultPrefetch = defaultPrefetch

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -12,11 +14,12 @@ import (
 
 // This file decides what becomes of a message whose last attempt has failed, and logs failures.
 
-// MirrorMQ takes three requests in the form of a passive queue.declare. docs/reference/queue-rules.md describes them.
+// MirrorMQ takes these requests in the form of a passive queue.declare. docs/reference/queue-rules.md describes them.
 const (
 	reasonsCapability = "mirrormq_rejection_reasons"
 	rejectRequest     = "amq.mirrormq.reject"
 	giveUpRequest     = "amq.mirrormq.give-up"
+	retryRequest      = "amq.mirrormq.retry"
 	releaseRequest    = "amq.mirrormq.release"
 )
 
@@ -42,6 +45,57 @@ const (
 
 // isFinal reports whether a handler's error rules out a retry.
 func isFinal(err error) bool { return isRejection(err) || isUnusable(err) }
+
+// hasAttemptLeft reports whether a consumer without RetryPauses may call the handler again before it gives up.
+func (k *consumer) hasAttemptLeft(d *Delivery) bool {
+	if k.requeuesForever() { // Each delivery has its own attempts.
+		return d.Attempt-d.pausedAttempts < k.config.Retry.Attempts
+	}
+	return d.Attempt < k.config.Retry.Attempts
+}
+
+// giveUpExhausted gives up on those of the deliveries that have no attempt left, and returns the others. It overwrites
+// the slice.
+func (k *consumer) giveUpExhausted(run phases, failed []*Delivery, cause error) (again []*Delivery) {
+	var exhausted []*Delivery
+	again = failed[:0]
+	for _, d := range failed {
+		if k.hasAttemptLeft(d) && !isFinal(cause) {
+			again = append(again, d)
+		} else {
+			exhausted = append(exhausted, d)
+		}
+	}
+	if len(exhausted) > 0 {
+		k.giveUp(run, exhausted, cause)
+	}
+	return again
+}
+
+// awaitRetry lets the pause after an error pass, for a consumer without RetryPauses. It returns the deliveries that the
+// calling goroutine must handle again. It overwrites the slice.
+func (k *consumer) awaitRetry(run phases, failed []*Delivery, cause error, usual time.Duration) (again []*Delivery) {
+	chosen := chosenPause(cause)
+	// A message that comes again in any case gets the chosen pause even after its last attempt.
+	alwaysPauses := chosen > 0 && k.requeuesForever() && !isFinal(cause)
+	if !alwaysPauses {
+		failed = k.giveUpExhausted(run, failed, cause)
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	k.logRetry(failed, cause)
+	if chosen > 0 {
+		failed = slices.DeleteFunc(failed, func(d *Delivery) bool { return d.pauseInQueue(run.handling, chosen) })
+	}
+	if len(failed) == 0 || sleep(run.taking, cmp.Or(chosen, usual)) != nil {
+		return nil
+	}
+	if alwaysPauses {
+		return k.giveUpExhausted(run, failed, cause)
+	}
+	return failed
+}
 
 // giveUp ends deliveries that have no attempt left. Only the user may choose to drop a message: with Reject, or with
 // ThenDeadLetter for the errors of the user's own code.
@@ -119,9 +173,9 @@ func shortText(value any) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
 }
 
-// rejectWithReason rejects a delivery, and adds headers to its dead letter. Like a nack, it gets no answer.
-func rejectWithReason(ch *amqp091.Channel, tag uint64, reason Headers) error {
-	_, err := ch.QueueDeclarePassive(rejectRequest, false, false, false, true, Headers{"delivery-tag": int64(tag), "headers": reason})
+// tell sends one of MirrorMQ's requests, and asks for no answer.
+func tell(ch *amqp091.Channel, request string, arguments Headers) error {
+	_, err := ch.QueueDeclarePassive(request, false, false, false, true, arguments)
 	return err
 }
 

@@ -18,7 +18,7 @@ const abandonAfter = time.Second
 // Returning nil acknowledges the delivery. After an error or a panic,
 // the consumer calls the handler again. When the attempts are used up, the consumer settles the
 // delivery as ConsumerConfig.OnFailure says. If the error is wrapped by Reject, the consumer rejects
-// the delivery at once. If the handler has settled the delivery itself, the consumer does nothing more.
+// the delivery at once. RetryIn chooses the pause before the next call. If the handler has settled the delivery itself, the consumer does nothing more.
 //
 // The consumer drops no message of its own accord. If it would dead-letter one, but no queue would get
 // the dead letter, it logs the error and sets the message aside: the message stays in its queue, and later
@@ -87,7 +87,7 @@ func (c *Client) runHandlers(caller context.Context, queue string, config Consum
 			}
 			return err
 		}
-		defer k.retrier.close()
+		defer k.retrier.producer.closeSoon() // The original of an unconfirmed copy is still in its queue.
 	}
 
 	run, cancel := k.newPhases(caller, ctx)
@@ -165,20 +165,14 @@ func (k *consumer) handle(run phases, open []*Delivery, call BatchHandler) {
 		case err == nil:
 			settleAll(open, ack)
 			return
-		case k.isInterrupted(run, err):
+		case k.client.isInterrupted(run, err):
 			about(k.logger, open).Info("the consumer's stop has interrupted a handler", "reason", shortText(err))
 			return
 		case k.retrier != nil:
 			k.retrier.fail(run, open, err)
 			return
-		case isFinal(err) || open[0].Attempt >= k.config.Retry.Attempts:
-			k.giveUp(run, open, err)
-			return
 		}
-		k.logRetry(open, err)
-		if sleep(run.taking, pauses.pause()) != nil {
-			return
-		}
+		open = k.awaitRetry(run, open, err, pauses.pause())
 		for _, d := range open {
 			d.Attempt++
 		}
@@ -188,14 +182,14 @@ func (k *consumer) handle(run phases, open []*Delivery, call BatchHandler) {
 
 // isInterrupted reports whether a handler has failed because its consumer stops. Many handlers use the context that
 // was given to Consume, which ends before their own.
-func (k *consumer) isInterrupted(run phases, err error) bool {
+func (c *Client) isInterrupted(run phases, err error) bool {
 	switch {
 	case run.handling.Err() != nil:
 		return true
 	case run.caller.Err() != nil && (errors.Is(err, run.caller.Err()) || errors.Is(err, causeOf(run.caller))):
 		return true
 	}
-	stopping := run.caller.Err() != nil || k.client.isClosed()
+	stopping := run.caller.Err() != nil || c.isClosed()
 	return stopping && errors.Is(err, ErrClosed)
 }
 

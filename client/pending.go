@@ -23,9 +23,10 @@ type pending struct {
 	confirmation *amqp091.DeferredConfirmation // nil until the message is sent
 	sent         bool                          // true if the message was sent at least once, perhaps on an earlier connection
 	ended        bool
-	err          error            // the result; set when the message ends
-	returned     *UnroutableError // set if the broker returned the message
-	gone         bool             // true if only the caller of Publish still refers to the record
+	err          error           // the result; set when the message ends
+	returned     *amqp091.Return // set if the broker has returned the message, or has said that it is a duplicate
+	duplicate    bool            // the broker has confirmed the message as a duplicate of another one
+	gone         bool            // true if only the caller of Publish still refers to the record
 	generation   *generation
 	// nacks counts the nacks that arrived promptly (see promptNack). retryAt is the earliest time for
 	// the next retry after a nack. The field "again" holds the time of the previous such retry.

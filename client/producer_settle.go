@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strconv"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -12,6 +13,13 @@ import (
 // lateConfirm is how long Producer.settle waits for the confirm of the oldest message in flight
 // before it also checks the other messages.
 const lateConfirm = 10 * time.Millisecond
+
+// With the client property duplicatesProperty, MirrorMQ sends a basic.return with duplicateCode before the confirm of a
+// duplicate. Its routing key is the confirm's tag.
+const (
+	duplicatesProperty = "mirrormq_hears_duplicates"
+	duplicateCode      = 200
+)
 
 // settle gives messages their results ("ends" them) as their confirms arrive, until the producer
 // stops.
@@ -145,10 +153,15 @@ func (p *Producer) sweep(all bool) {
 
 // confirmed gives a confirmed message its result. REQUIRES: mu held.
 func (p *Producer) confirmed(r *pending) {
-	if r.returned != nil {
+	back := r.returned
+	r.returned = nil // Free its body.
+	if back != nil && back.ReplyCode != duplicateCode {
 		p.client.counts.returned.Add(1)
-		p.finish(r, r.returned)
+		p.finish(r, newUnroutableError(back))
 		return
+	}
+	if back != nil && !r.ended { // The caller may be reading the record of a message that has ended.
+		r.duplicate = true
 	}
 	p.client.counts.confirmed.Add(1)
 	p.finish(r, nil)
@@ -181,7 +194,7 @@ func (p *Producer) note(r amqp091.Return) {
 func (p *Producer) noteReturn(back *amqp091.Return) {
 	for i := range p.mu.flight.len {
 		if r := p.mu.flight.at(i); r != nil && r.returned == nil && p.isReturned(r, back) {
-			r.returned = newUnroutableError(back)
+			r.returned = back
 			return
 		}
 	}
@@ -193,7 +206,7 @@ func (p *Producer) noteReturn(back *amqp091.Return) {
 func (p *Producer) claim(r *pending) {
 	for i := range p.mu.earlyReturns {
 		if p.isReturned(r, &p.mu.earlyReturns[i]) {
-			r.returned = newUnroutableError(&p.mu.earlyReturns[i])
+			r.returned = new(p.mu.earlyReturns[i])
 			p.mu.earlyReturns = slices.Delete(p.mu.earlyReturns, i, i+1)
 			return
 		}
@@ -202,6 +215,10 @@ func (p *Producer) claim(r *pending) {
 
 // isReturned reports whether the given basic.return belongs to the message r.
 func (p *Producer) isReturned(r *pending, back *amqp091.Return) bool {
+	if back.ReplyCode == duplicateCode {
+		tag, _ := strconv.ParseUint(back.RoutingKey, 10, 64)
+		return tag == r.confirmation.DeliveryTag
+	}
 	if !p.config.NotIdempotent {
 		return cmp.Or(back.Headers[sequenceHeader], back.Headers[numberHeader]) == r.sequence
 	}

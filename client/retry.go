@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -61,13 +62,22 @@ type retrier struct {
 
 // newRetrier waits for the publishing connection, as a consumer waits for its own.
 func newRetrier(ctx context.Context, k *consumer) (*retrier, error) {
-	pauses := backoff{least: k.client.config.MinBackoff, most: k.client.config.MaxBackoff}
+	// The producer has no observer, so that a copy stays in the trace of its original.
+	p, err := k.client.awaitProducer(ctx, "retry", nil)
+	if err != nil {
+		return nil, err
+	}
+	k.held = make(chan *Delivery)
+	return &retrier{consumer: k, exchange: retryExchange(k.queue), producer: p}, nil
+}
+
+// awaitProducer creates a producer for the SDK's own use. It tries until ctx ends, or a broker refuses the client.
+func (c *Client) awaitProducer(ctx context.Context, name string, observer Observer) (*Producer, error) {
+	pauses := backoff{least: c.config.MinBackoff, most: c.config.MaxBackoff}
 	for {
-		// The producer has no observer, so that a copy stays in the trace of its original.
-		p, err := k.client.newProducer(ctx, ProducerConfig{Name: "retry"}, nil)
+		p, err := c.newProducer(ctx, ProducerConfig{Name: name}, observer)
 		if err == nil {
-			k.held = make(chan *Delivery)
-			return &retrier{consumer: k, exchange: retryExchange(k.queue), producer: p}, nil
+			return p, nil
 		}
 		if isRefusal(err) || errors.Is(err, ErrClosed) || sleep(ctx, pauses.pause()) != nil {
 			return nil, err
@@ -75,10 +85,11 @@ func newRetrier(ctx context.Context, k *consumer) (*retrier, error) {
 	}
 }
 
-func (r *retrier) close() {
+// closeSoon closes a producer from awaitProducer.
+func (p *Producer) closeSoon() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	_ = r.producer.Close(ctx) // The original of an unconfirmed copy is still in its queue.
+	_ = p.Close(ctx) // Each caller of the producer has got its own error.
 }
 
 // retryExchange returns the name of a queue's retry exchange. The name leaves room for the prefix of
@@ -217,17 +228,17 @@ func (r *retrier) schedule(run phases, failed []*Delivery, cause error) {
 			_ = d.Reject()
 		default:
 			r.logger.Warn("could not publish a failed message again: holding it until its retry", "message", d.MessageID, "reason", err)
-			go r.hold(d)
+			go r.hold(d, r.pauseAfter(d, cause))
 		}
 	}
 }
 
 // hold hands a delivery to the consumer again after its pause. It returns early when the delivery's
 // subscription is closed, which releases the message.
-func (r *retrier) hold(d *Delivery) {
+func (r *retrier) hold(d *Delivery, pause time.Duration) {
 	closed := d.subscription.done
 	select {
-	case <-time.After(r.config.RetryPauses[d.Attempt-1]):
+	case <-time.After(pause):
 	case <-closed:
 		return
 	}
@@ -242,6 +253,11 @@ func (r *retrier) hold(d *Delivery) {
 // isLast reports whether a delivery has no retry left after an error.
 func (r *retrier) isLast(d *Delivery, cause error) bool {
 	return isFinal(cause) || d.Attempt < 1 || d.Attempt > len(r.config.RetryPauses)
+}
+
+// pauseAfter returns the pause before a delivery's next attempt. REQUIRES: isLast is false.
+func (r *retrier) pauseAfter(d *Delivery, cause error) time.Duration {
+	return cmp.Or(chosenPause(cause), r.config.RetryPauses[d.Attempt-1])
 }
 
 // copyOf returns the message that replaces a failed delivery.
@@ -271,9 +287,9 @@ func (r *retrier) copyOf(d *Delivery, cause error) Message {
 	case r.isLast(d, cause):
 		headers[exhaustedHeader] = true
 	case from.has(delaysCapability):
-		m.DeliverAfter = r.config.RetryPauses[d.Attempt-1]
+		m.DeliverAfter = r.pauseAfter(d, cause)
 	default:
-		m.Delay = r.config.RetryPauses[d.Attempt-1]
+		m.Delay = r.pauseAfter(d, cause)
 	}
 	return m
 }

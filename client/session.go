@@ -27,6 +27,7 @@ type session struct {
 	err  error         // why the connection ended; set before session.done is closed
 
 	isMirrorMQ bool
+	committers committers
 
 	warned   chan struct{} // holds a token after the broker has said that it is partitioned
 	warnedAt atomic.Pointer[time.Time]
@@ -99,6 +100,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties[hearsPartitionProperty] = true
 	config.Properties[releaseOnCloseProperty] = true
+	config.Properties[duplicatesProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
 	conn, err := amqp091.DialConfig(to.url, config)
 	if !release() {

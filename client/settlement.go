@@ -3,6 +3,7 @@ package client
 import (
 	"slices"
 	"sync"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -14,10 +15,11 @@ const (
 	ack settlement = iota
 	reject
 	requeue
-	failure     // requeues with basic.reject, which brokers count as a failed delivery
-	replaced    // acks a failed message whose copy is confirmed; Stats.Acked does not count it
-	release     // requeues, and counts as no attempt; it needs reasonsCapability
-	alreadySent // the broker has settled the delivery, in answer to a request
+	failure        // requeues with basic.reject, which brokers count as a failed delivery
+	replaced       // acks a failed message whose copy is confirmed; Stats.Acked does not count it
+	release        // requeues, and counts as no attempt; it needs reasonsCapability
+	alreadySent    // the broker has settled the delivery, in answer to a request
+	ackedByReceipt // a transaction has removed the message; it needs receiptsCapability
 )
 
 // refusal is any settlement of a delivery but an ack.
@@ -27,19 +29,25 @@ type refusal struct {
 	reason Headers // the headers for the dead letter of a rejection; may be nil
 }
 
+// ackDelay is how long acks in quick succession may wait for each other. A write costs more than the rest of a small
+// delivery's handling, and wakes the broker too.
+const ackDelay = time.Millisecond
+
 // settlements sends one channel's acks and nacks to the broker. One goroutine writes them.
 // Settlements that arrive during a write form the next batch, and consecutive tags share one ack.
 type settlements struct {
 	channel *amqp091.Channel
 	wake    chan struct{}
 	done    chan struct{}
+	enough  int // this many acks don't wait for more
 
 	mu struct {
 		sync.Mutex
-		acks     []uint64 // delivery tags
-		refusals []refusal
-		waiters  []chan struct{} // each is closed once the settlements before it are sent
-		closed   bool
+		acks      []uint64 // delivery tags
+		refusals  []refusal
+		waiters   []chan struct{} // each is closed once the settlements before it are sent
+		closed    bool
+		gathering bool // the goroutine waits for more acks, and needs a signal only when the batch is due
 		// The deliveries up to this tag have failed, unless they are settled before the close.
 		failedThrough uint64
 	}
@@ -50,8 +58,10 @@ type settlements struct {
 	ahead runs
 }
 
-func newSettlements(ch *amqp091.Channel) *settlements {
-	s := &settlements{channel: ch, wake: make(chan struct{}, 1), done: make(chan struct{})}
+// newSettlements starts a channel's settlements. "spare" is the part of the prefetch that no handler works on. Waiting acks
+// hold at most half of that, so that no handler runs out of deliveries.
+func newSettlements(ch *amqp091.Channel, spare int) *settlements {
+	s := &settlements{channel: ch, enough: spare / 2, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	go s.run()
 	return s
 }
@@ -68,8 +78,36 @@ func (s *settlements) settle(tag uint64, how settlement, reason Headers) bool {
 	} else {
 		s.mu.refusals = append(s.mu.refusals, refusal{tag, how, reason})
 	}
-	signal(s.wake)
+	if !s.mu.gathering || s.isDue() {
+		signal(s.wake)
+	}
 	return true
+}
+
+// isDue reports whether the pending settlements must be sent at once. REQUIRES: mu held.
+func (s *settlements) isDue() bool {
+	return len(s.mu.acks) >= s.enough || len(s.mu.refusals) > 0 || len(s.mu.waiters) > 0 || s.mu.closed
+}
+
+// gather waits until the pending settlements are due, and at most for ackDelay.
+func (s *settlements) gather() {
+	s.mu.Lock()
+	s.mu.gathering = !s.isDue()
+	gathering := s.mu.gathering
+	select {
+	case <-s.wake: // The next batch has all that was signalled so far.
+	default:
+	}
+	s.mu.Unlock()
+	if !gathering {
+		return
+	}
+	var late alarm
+	defer late.release()
+	select {
+	case <-s.wake:
+	case <-late.set(ackDelay):
+	}
 }
 
 // failAtClose makes close report each unsettled delivery up to a tag as a failure.
@@ -106,8 +144,13 @@ func (s *settlements) close() {
 func (s *settlements) run() {
 	defer close(s.done)
 	var acks []uint64
+	var written time.Time
 	for range s.wake {
+		if time.Since(written) < ackDelay {
+			s.gather()
+		}
 		s.mu.Lock()
+		s.mu.gathering = false
 		acks, s.mu.acks = s.mu.acks, acks[:0]
 		refusals, closed, failedThrough := s.mu.refusals, s.mu.closed, s.mu.failedThrough
 		waiters := s.mu.waiters
@@ -116,6 +159,7 @@ func (s *settlements) run() {
 		if s.write(acks, refusals) != nil {
 			return
 		}
+		written = time.Now()
 		for _, sent := range waiters {
 			close(sent)
 		}
@@ -141,12 +185,13 @@ func (s *settlements) refuse(r refusal) error {
 	case r.how == alreadySent:
 		return nil
 	case r.how == release:
-		_, err := s.channel.QueueDeclarePassive(releaseRequest, false, false, false, true, Headers{"delivery-tag": int64(r.tag)})
-		return err
+		return tell(s.channel, releaseRequest, Headers{"delivery-tag": int64(r.tag)})
+	case r.how == ackedByReceipt:
+		return tell(s.channel, ackedRequest, Headers{"delivery-tag": int64(r.tag)})
 	case r.how == failure:
 		return s.channel.Reject(r.tag, true)
 	case r.reason != nil:
-		return rejectWithReason(s.channel, r.tag, r.reason)
+		return tell(s.channel, rejectRequest, Headers{"delivery-tag": int64(r.tag), "headers": r.reason})
 	}
 	return s.channel.Nack(r.tag, false, r.how == requeue)
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -63,7 +64,7 @@ func (k *consumer) subscribe(ctx context.Context, s *session) (*subscription, er
 			_ = ch.Close() // After most errors the channel is already closed.
 			return nil, err
 		}
-		fresh.settlements = newSettlements(ch)
+		fresh.settlements = newSettlements(ch, cmp.Or(k.prefetchAt(s), defaultPrefetch)-k.config.Concurrency)
 		return fresh, nil
 	}, (*subscription).close)
 }
@@ -83,10 +84,10 @@ func (s *subscription) delivery(d *amqp091.Delivery) *Delivery {
 	if d.Redelivered {
 		s.counts.redelivered.Add(1)
 	}
-	identity := s.cutIdentity(d)
+	identity, paused := s.cutIdentity(d), cutPausedAttempts(d)
 	return &Delivery{
-		Message: newMessage(d), Queue: s.queue, Redelivered: d.Redelivered, Identity: identity, Attempt: 1,
-		subscription: s, tag: d.DeliveryTag, routingKey: d.RoutingKey,
+		Message: newMessage(d), Queue: s.queue, Redelivered: d.Redelivered, Identity: identity, Attempt: paused + 1,
+		subscription: s, tag: d.DeliveryTag, routingKey: d.RoutingKey, pausedAttempts: paused,
 	}
 }
 
