@@ -57,7 +57,7 @@ type Certificate struct {
 // Check reports what Start would do with c, and joins all problems into one error. It changes
 // nothing, but briefly binds each of the addresses that the broker would listen on.
 //
-// Check reads very little of the log; use log.Verify to detect damage. Check reports no error if a
+// Check looks for damage only in the definitions; use log.Verify for the rest. Check reports no error if a
 // running broker is using the data directory and the listen addresses, since c may be meant for that
 // broker's next start.
 func Check(c Config) (Outlook, error) {
@@ -99,6 +99,11 @@ func (o *Outlook) checkData() error {
 		return err
 	}
 	o.HasData, o.InUse, o.DataBytes = found.Incarnation != 0, found.InUse, found.Bytes
+	if o.HasData && !o.InUse {
+		if err := checkDefinitions(c); err != nil {
+			return err
+		}
+	}
 	if c.mustJoin() {
 		return nil // The broker learns the numbers of replicas and groups when it joins.
 	}

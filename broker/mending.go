@@ -1,12 +1,15 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/datadir"
+	"github.com/mirrormq/mirrormq/broker/internal/node/survivor"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/damage"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
@@ -58,10 +61,24 @@ func checkDisks(b *Broker, store *log.Log) error {
 	if !datadir.IsStandalone(b.config.dataDirectory()) {
 		return nil
 	}
-	s := damage.DefinitionsSalvage{
-		Log: store, Notes: b.mender.Notes, Self: b.layout.ID(), Members: b.layout.Members(), Files: b.config.files(), Data: b.config.Data,
+	s := damage.DefinitionsSalvage{Log: store, Notes: b.mender.Notes, Self: b.layout.ID(), Members: b.layout.Members()}
+	if err := s.Run(b.config.files(), b.config.Data); err != nil {
+		return fmt.Errorf("the definitions: %w", err)
 	}
-	if err := s.Run(); err != nil {
+	return nil
+}
+
+// checkDefinitions returns ErrDefinitionsLost if a stopped broker's start would. It changes no file.
+func checkDefinitions(c Config) error {
+	if !datadir.IsStandalone(c.dataDirectory()) {
+		return nil
+	}
+	store, err := log.Open(c.logDirectory(), survivor.ReadOnly(files.NewOverlay()))
+	if err != nil {
+		return nil // Check leaves all other damage to log.Verify.
+	}
+	defer func() { _ = store.Close() }()
+	if err := damage.CheckDefinitions(store, c.files(), c.Data); errors.Is(err, ErrDefinitionsLost) {
 		return fmt.Errorf("the definitions: %w", err)
 	}
 	return nil
@@ -80,6 +97,7 @@ func (d diskReplicas) salvage(id entry.GroupID, state *queue.Machine, streams *s
 		return nil, nil
 	}
 	s := damage.Salvage{Log: d.log, Notes: d.broker.mender.Notes, Group: id, Self: d.broker.layout.ID(), State: state, Streams: streams}
+	s.Now = d.broker.clock.Group(id).Now
 	needed, err := s.IsNeeded()
 	if needed && err == nil {
 		*from, err = s.Run()

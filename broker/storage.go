@@ -42,7 +42,7 @@ func (c Config) openLog(registry *metrics.Registry, syncs *health.Syncs, suspect
 	return log.Open(c.logDirectory(), log.Options{
 		Fsync: fsyncPolicies[c.Fsync], FsyncInterval: c.FsyncInterval, Logger: c.Logger,
 		Observe: observe, ObserveWrite: syncs.ObserveWrite,
-		OnDamage: suspects.Add, Alone: datadir.IsStandalone(c.dataDirectory()),
+		OnDamage: suspects.Add, Mark: queue.MarkBatch, Alone: datadir.IsStandalone(c.dataDirectory()),
 		MustExist: !datadir.IsNew(c.dataDirectory()), // The layout is written after the log.
 		Files:     c.files(), SegmentBytes: c.Machine.Scale.SegmentBytes, SlackBytes: c.Machine.Scale.SlackBytes,
 	})
@@ -184,6 +184,7 @@ func (d diskReplicas) Open(id entry.GroupID) error {
 		Files: b.config.files(), Data: b.config.Data, Group: id, Logger: b.logger, Fetch: b.bodies.FetchChunks, OnFailure: b.life.Fail,
 		Probe: b.bodies.ProbeReplicas, OnDamage: func() { b.counters.StreamDamage.Add(1) }, OpenFiles: b.streamFiles,
 		Replay: damage.ReplayStreams(d.log, id), MayMark: func() bool { return b.metadata.FormatLevel() >= topology.MendLevel },
+		HasRoom: func(bytes int64) bool { return b.alarms.DiskRoom() >= bytes+b.alarms.Resources().DiskFreeLimit },
 	}
 	lists := state.Streams().Segments()
 	if d.startsAlone(id) {

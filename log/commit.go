@@ -107,6 +107,7 @@ func (w *writer) writeTail(from, to int) error {
 		w.parity.add(piece)
 	}
 	w.log.options.ObserveWrite(time.Since(began), int(w.written-start))
+	w.parity.mark(from, to)
 	return nil
 }
 
@@ -204,6 +205,8 @@ func (w *writer) reset() {
 	w.idle.wrote(len(w.batch.bytes))
 	w.batch.reset()
 	w.staged = w.staged[:0]
+	clear(w.parity.unmarked)
+	w.parity.unmarked = w.parity.unmarked[:0]
 	w.commitOnly = w.commitOnly[:0]
 	w.mustSync = false
 }

@@ -52,6 +52,7 @@ type compactor struct {
 	// followLive. Log.mu guards it.
 	recentLive     int64
 	rest           restDetector
+	lateParity     lateParity
 	isShortOfSpace atomic.Bool  // see Log.SetShortOfSpace
 	freeLimit      atomic.Int64 // see Log.SetFreeLimit
 
@@ -111,6 +112,9 @@ func (m *compactor) run() {
 			m.trimSpares(calmSpares)
 		case <-m.rest.due:
 			m.rest.look()
+		case <-m.lateParity.due:
+			m.lateParity.step()
+			continue
 		case <-m.quit:
 			return
 		case <-m.log.failure.ch:

@@ -41,5 +41,5 @@ func (c *idleDetector) shouldRelease() bool {
 
 // releaseBuffers releases the writer's buffers. REQUIRES: nothing is staged.
 func (w *writer) releaseBuffers() {
-	w.batch.bytes, w.staged, w.commitOnly = nil, nil, nil
+	w.batch.bytes, w.staged, w.commitOnly, w.parity.unmarked = nil, nil, nil, nil
 }

@@ -126,7 +126,7 @@ func (l *Log) start(r *recovery) error {
 		w.running.extend(&w.side, len(w.side.body))
 	}
 	w.parity.log = l
-	w.parity.resume(tail, w.tail)
+	w.parity.resume(tail, &w.side)
 	for _, g := range r.catalog.groups {
 		g.writeLast, g.writeHard, g.writeHas = g.last, g.hard, g.hasHard
 	}
@@ -134,6 +134,9 @@ func (l *Log) start(r *recovery) error {
 	l.queue.sharesSyncs = l.options.Fsync == Always
 	l.writer = w
 	l.compactor = newCompactor(l)
+	if r.mends && l.options.Mark != nil {
+		l.compactor.lateParity.begin(l, r.catalog.segments[:len(r.catalog.segments)-1])
+	}
 	go w.run()
 	go l.syncedEnd.run(l.fail)
 	go l.compactor.run()

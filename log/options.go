@@ -73,6 +73,9 @@ type Options struct {
 	// read finds damage, and must not block. Compaction then waits at such an entry. The log also writes parity,
 	// second checksums and the running index, which its repairs need (parity.go, correct.go, running_index.go).
 	OnDamage func(id entry.GroupID, index uint64)
+	// Mark, if set, tells the parity where the messages of a queue group's entry begin: see Remains. It gets the payload
+	// with its position, on any goroutine. The log then also gives older segments their parity (late_parity.go).
+	Mark func(payload []byte, position int64, to entry.Marker)
 	// Alone says that no other log has these entries, or counts on this log's votes. With OnDamage, Open then goes on
 	// without the records that it can't read: see Log.Holes.
 	Alone bool

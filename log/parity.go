@@ -12,10 +12,10 @@ import (
 )
 
 // Each segment has a parity file, whose format package baddisk defines. It restores damaged sectors, and names those
-// that it can't restore. Checksums alone would not help a replay, which can't find the next op after a lost sector.
+// that it can't restore. Its marks let a replay find the next op after a lost sector (Options.Mark).
 //
 // The file covers only synced bytes, so it never brings back a torn tail. It is never synced itself. If it is short or
-// absent, as after a power failure, only a flipped bit can be corrected (correct.go).
+// absent, as after a power failure, only a flipped bit can be corrected (correct.go), until late_parity.go has written it.
 
 const (
 	parityPrefix = "parity-"
@@ -41,6 +41,28 @@ type parityWriter struct {
 	unsaved  int              // bytes of the segment that the file doesn't cover
 	isUrgent bool             // the writer has staged a large entry that saveSoon has not saved yet
 	due      <-chan time.Time // fires after parityLagTime; nil if no save waits for that
+	unmarked []unmarked       // the entries of the writer's batch
+}
+
+// unmarked is a payload that gets its marks once it is written.
+type unmarked struct {
+	payload  []byte
+	inBatch  int   // where its record begins in batch.bytes
+	position int64 // of the payload in its segment
+}
+
+// hasMarks reports whether Options.Mark applies to a record.
+func (l *Log) hasMarks(r record) bool {
+	return l.options.Mark != nil && r.isEntry() && r.entryKind == 0 && r.group != entry.Topology
+}
+
+// mark sets the marks of the records between two offsets of the batch, which were just written.
+func (p *parityWriter) mark(from, to int) {
+	for _, e := range p.unmarked {
+		if p.file != nil && from <= e.inBatch && e.inBatch < to {
+			p.log.options.Mark(e.payload, e.position, &p.parity)
+		}
+	}
 }
 
 // begin creates the file of a segment, unless the log itself may need the room.
@@ -59,12 +81,16 @@ func (p *parityWriter) begin(first uint64) {
 }
 
 // resume is like begin, for the newest segment as Open has verified it.
-func (p *parityWriter) resume(s *segment, content io.ReaderAt) {
+func (p *parityWriter) resume(s *segment, side *sideIndex) {
 	p.begin(s.first)
 	if p.file == nil {
 		return
 	}
-	if _, err := io.Copy(&p.parity, io.NewSectionReader(content, 0, s.size)); err != nil {
+	image, err := readImage(p.log.files, s)
+	if err == nil {
+		_, err = p.log.cover(&p.parity, image, side)
+	}
+	if err != nil {
 		p.giveUp(err)
 		return
 	}
@@ -134,12 +160,16 @@ func readAround(system files.System, path string, offset, length int64) (b []byt
 
 // restoredSegment returns a segment's content with the sectors that its parity restores.
 func (r *recovery) restoredSegment(m segmentImage) segmentImage {
-	path := parityPath(r.indexDir(), m.first)
-	var guards []byte
-	if info, err := r.files.Stat(path); err == nil {
-		guards, _, _ = readAround(r.files, path, 0, info.Size()) // Without guards, nothing is restored.
-	}
+	guards := readGuards(r.files, parityPath(r.indexDir(), m.first))
 	return segmentImage{content: baddisk.Restore(m.content, guards, runningSeed(r.incarnation, m.first)).Bytes, first: m.first}
+}
+
+// readGuards returns as much of a parity file as it can read.
+func readGuards(system files.System, path string) (guards []byte) {
+	if info, err := system.Stat(path); err == nil {
+		guards, _, _ = readAround(system, path, 0, info.Size()) // Without guards, nothing is restored.
+	}
+	return guards
 }
 
 // restore returns the stripes that hold a record, and the record's offset in them. REQUIRES: compacting held.
@@ -153,12 +183,12 @@ func (l *Log) restore(at located) (stripes baddisk.Restored, offset int, err err
 	return baddisk.Restore(content, guards, runningSeed(l.incarnation, at.file.first)), int(at.offset % baddisk.StripeBytes), err
 }
 
-// Remains is what is left of a damaged entry. Only the parts of its payload that Has or SoundBytes names are right.
+// Remains is what is left of a damaged entry. Only the parts of its payload that its methods name are right.
 type Remains struct {
 	// Entry has the term of the group's floor if its own is lost.
 	Entry
-	stripes baddisk.Restored
-	start   int  // of the payload in the stripes
+	// Remains describes the payload.
+	entry.Remains
 	isWhole bool // the payload is known not to be thin
 }
 
@@ -174,39 +204,45 @@ func (l *Log) Remains(id entry.GroupID, index uint64) (Remains, error) {
 	if err != nil {
 		return Remains{}, err
 	}
-	record := stripes.Bytes[offset:][:at.size]
-	r := Remains{Entry{Term: l.Floor(id).Term, Index: index, Payload: record[headerSize:]}, stripes, offset + headerSize, at.isOriginal}
-	if header, _, err := parseHeader(record, int64(at.size)); err == nil && stripes.FirstLost(offset) >= r.start {
+	record := stripes.Part(offset, offset+int(at.size))
+	payload := record.Part(headerSize, int(at.size))
+	r := Remains{Entry{Term: l.Floor(id).Term, Index: index, Payload: payload.Bytes}, payload, at.isOriginal}
+	if header, _, err := parseHeader(record.Bytes, int64(at.size)); err == nil && record.FirstLost(0) >= headerSize {
 		r.Term = header.term
 	}
-	if _, _, err := verify(record, id, index, at); err != nil && stripes.FirstLost(offset) >= offset+len(record) {
-		r.stripes = baddisk.Restored{} // The sectors' checksums have missed the damage, and so vouch for nothing.
+	if _, _, err := verify(record.Bytes, id, index, at); err != nil && record.FirstLost(0) == int(at.size) {
+		r.Remains = baddisk.Restore(r.Payload, nil, 0) // The sectors' checksums have missed the damage, and so vouch for nothing.
 	}
 	return r, nil
 }
 
-// SoundBytes returns how many of the payload's first bytes are right.
-func (r Remains) SoundBytes() int {
-	return min(max(r.stripes.FirstLost(r.start)-r.start, 0), len(r.Payload))
-}
-
 // Has reports whether ref.In(r.Payload) returns the right bytes.
 func (r Remains) Has(ref entry.Ref) bool {
-	offset, head := uint64(ref.Offset), r.Payload[:r.SoundBytes()]
+	start, sound := r.Find(ref)
+	return start > 0 && len(sound) == int(ref.Size)
+}
+
+// Find returns where a message begins in the file that SetAside writes, and its bytes up to the first lost one. It
+// returns 0 if that place is unknown.
+func (r Remains) Find(ref entry.Ref) (start int, sound []byte) {
+	offset, head := uint64(ref.Offset), r.Payload[:r.FirstLost(0)]
 	if entry.IsThin(r.Payload) {
 		if !entry.IsThin(head) {
-			return false
+			return 0, nil
 		}
 		d, err := entry.DirectoryOf(head)
 		if err == nil {
 			offset, err = d.Find(ref)
 		}
 		if err != nil {
-			return false
+			return 0, nil
 		}
 	} else if !r.isWhole && len(head) < thinMarkBytes { // It may be thin, with its messages in other places.
-		return false
+		return 0, nil
 	}
-	from, end := r.start+int(offset), int(offset)+int(ref.Size)
-	return end <= len(r.Payload) && r.stripes.FirstLost(from) >= r.start+end
+	from, end := int(offset), int(offset)+int(ref.Size)
+	if end > len(r.Payload) {
+		return 0, nil
+	}
+	return headerSize + from, r.Payload[from:min(r.FirstLost(from), end)]
 }

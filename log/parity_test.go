@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -139,5 +140,75 @@ func TestRemainsHasOnlySoundMessages(t *testing.T) {
 		if string(got) != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+// marks gives each payload a mark at every 1,000th byte, with that offset as its tag.
+var marks = Options{OnDamage: ignoreDamage, SegmentBytes: 1 << 20, Mark: func(payload []byte, position int64, to entry.Marker) {
+	for at := 0; at < len(payload); at += 1000 {
+		to.Mark(position+int64(at), uint64(at))
+	}
+}}
+
+// expectMarkBehindDamage zeroes 20,000 bytes of an entry.
+func expectMarkBehindDamage(t *testing.T, l *Log, index uint64) {
+	t.Helper()
+	spoilWithParity(t, l, index, func(b []byte) { clear(b[10_000:30_000]) })
+	remains, err := l.Remains(1, index)
+	testsupport.Must(t, err)
+	if at, tag, found := remains.NextMark(29_000); !found || at != int(tag) || at > 31_000 {
+		t.Errorf("entry %d: got the mark %d at %d (found: %t), want the first one behind the damage", index, tag, at, found)
+	}
+}
+
+func TestMarksOutlastARestartAndANewSegment(t *testing.T) {
+	dir := t.TempDir()
+	l := mustOpen(t, dir, marks)
+	fill(t, l, 1, 1, 1, 1, 300_000)
+	mustClose(t, l)
+	l = mustOpen(t, dir, marks)
+	mustAppend(t, l, Append{Group: 1, Entries: entries(1, 1, 2, 5, 300_000)})
+	for index := uint64(1); index <= 6; index++ {
+		expectMarkBehindDamage(t, l, index)
+	}
+}
+
+func TestASealedSegmentGetsItsParityAfterAStart(t *testing.T) {
+	for name, keep := range map[string]int64{"absent": -1, "short": baddisk.GuardBytes + 100} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			l := mustOpen(t, dir, marks)
+			fill(t, l, 1, 1, 1, 9, 300_000)
+			mustClose(t, l)
+			path := parityPath(filepath.Join(dir, indexesName), 1)
+			if keep < 0 {
+				dropParity(t, dir)
+			} else {
+				testsupport.Must(t, os.Truncate(path, keep))
+			}
+			options, damaged := marks, make(chan uint64, 10)
+			options.OnDamage = func(_ entry.GroupID, index uint64) { damaged <- index }
+			l = mustOpen(t, dir, options)
+			defer mustClose(t, l)
+			spoilWithParity(t, l, 3, func(b []byte) { zeroSector(b[50_000:]) })
+
+			l.SetFreeLimit(1 << 60)
+			<-time.After(2*lateParityDelay + time.Second)
+			if info, err := os.Stat(path); err == nil && info.Size() != keep {
+				t.Errorf("%s: the parity has %d bytes although the disk is short of room", name, info.Size())
+			}
+			l.SetFreeLimit(0)
+			<-time.After(2 * lateParityDelay)
+			if len(damaged) != 1 || <-damaged != 3 {
+				t.Errorf("%s: want entry 3 reported as damaged, and no other", name)
+			}
+			if remains, err := l.Remains(1, 3); err != nil || remains.FirstLost(50_000) != 50_000 {
+				t.Errorf("%s: the parity vouches for earlier damage (error: %v)", name, err)
+			}
+			spoilWithParity(t, l, 2, zeroSector)
+			testsupport.Must(t, l.Correct(1, 2))
+			wantEntry(t, l, 1, 1, 2, 300_000)
+			expectMarkBehindDamage(t, l, 4)
+		})
 	}
 }

@@ -406,7 +406,11 @@ func (w *writer) add(r record, payload []byte, old place) {
 		w.syncedRecordDue = false
 		w.add(record{kind: kindSynced}, nil, place{})
 	}
+	inBatch := len(w.batch.bytes)
 	segment := w.batch.add(&r, payload)
+	if w.log.hasMarks(r) {
+		w.parity.unmarked = append(w.parity.unmarked, unmarked{payload, inBatch, r.offset + headerSize})
+	}
 	w.staged = append(w.staged, staged{r, segment, old})
 	if len(payload) >= urgentEntryBytes {
 		w.parity.isUrgent = true

@@ -10,7 +10,8 @@ import (
 )
 
 // This file lets a group go on after a disk has damaged an entry that no replica can supply. If the entry was applied, the
-// state knows its messages, and the op Discard removes them. Otherwise a Tail applies the entries after it.
+// state knows its messages, and the op Discard removes them. Otherwise a Tail applies its sound ops (remains.go), and the
+// entries after it.
 //
 //	Discard  71 | 0(8) | index of the damaged entry(v) | ranges
 //
@@ -40,7 +41,9 @@ func AppendDiscard(dst []byte, d Damage) []byte {
 type Holder struct {
 	Queue       entry.QueueID
 	Vhost, Name string
-	IDs         []entry.Range
+	Count       uint64
+	// Messages lacks those of the stream protocol. A message has no ID if it has never reached its queue.
+	Messages []Message
 }
 
 // HoldersOf returns the messages that an op Discard would remove now, by ascending queue. It leaves out frozen queues,
@@ -62,7 +65,8 @@ func holdersOf(m *Machine, index uint64, spared []entry.Range) (holders []Holder
 		h := Holder{Queue: id, Vhost: q.settings.Vhost, Name: q.settings.Name}
 		add := func(message uint64, r record) bool {
 			if r.index() == index && !isSpared(r) {
-				h.IDs = entry.AppendID(h.IDs, entry.MessageID(message))
+				h.Count++
+				h.Messages = append(h.Messages, r.message(message))
 			}
 			return true
 		}
@@ -70,7 +74,7 @@ func holdersOf(m *Machine, index uint64, spared []entry.Range) (holders []Holder
 		if q.delayed != nil {
 			q.delayed.messages.each(0, func(message uint64, r delayedRecord) bool { return add(message, r.record) })
 		}
-		if len(h.IDs) > 0 {
+		if h.Count > 0 {
 			holders = append(holders, h)
 		}
 	}
@@ -80,13 +84,17 @@ func holdersOf(m *Machine, index uint64, spared []entry.Range) (holders []Holder
 func applyDiscard(m *Machine, op *Op, fx *Effects) {
 	for _, h := range holdersOf(m, op.Number, op.Ranges) {
 		q := m.queues.find(h.Queue)
-		for _, r := range h.IDs {
+		var ids []entry.Range
+		for _, message := range h.Messages {
+			ids = entry.AppendID(ids, message.ID)
+		}
+		for _, r := range ids {
 			fx.Losses.damaged(q, r)
 			m.deleter.remove(q, uint64(r.First), uint64(r.Last), fx)
 			// The dispatcher learns of it as of a purge that spares all lower ids.
 			fx.Purged = append(fx.Purged, Purged{q.id, r.Last, fx.keep([]entry.Range{{Last: r.First - 1}})})
 		}
-		fx.noteRemoved(q.id, figures.Damaged, entry.Count(h.IDs))
+		fx.noteRemoved(q.id, figures.Damaged, h.Count)
 		m.current.touch(q, fx)
 	}
 }

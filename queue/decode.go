@@ -95,6 +95,7 @@ type Op struct {
 	turn      KnownTurn    // StoreInTurn
 	skew      int64        // WallClock, in milliseconds
 	published []byte       // Append, AppendClaimed: the encoded messages, which eachPublished yields
+	entries   int          // Append, AppendClaimed: how many of those there are
 	part      *chunks.Part // RestoreStream
 }
 

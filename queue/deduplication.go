@@ -92,13 +92,14 @@ type deduplicationCache struct {
 	exchanges []DeduplicatingExchange
 	value     []byte // the header value that was hashed last
 	hash      KeyHash
+	isUnused  bool // the reader needs no exchanges, and so saves their allocations
 }
 
 // readDeduplicated reads the fields of the op Deduplicated, and the kind of the next op.
 func (o *Op) readDeduplicated(r *varint.Reader) {
 	c := &o.deduplication
 	// Decode the exchanges only if their bytes differ from those in the previous op Deduplicated.
-	if encoded := r.Bytes(); !bytes.Equal(encoded, c.encoded) {
+	if encoded := r.Bytes(); !c.isUnused && !bytes.Equal(encoded, c.encoded) {
 		c.encoded, c.exchanges = encoded, decodeExchanges(encoded, r)
 	}
 	o.exchanges = c.exchanges

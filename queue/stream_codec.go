@@ -74,9 +74,9 @@ func (o *Op) readStreamOp(r *varint.Reader) {
 // readEntries checks the entries that appendPublished wrote, and keeps their bytes for eachPublished.
 func (o *Op) readEntries(r *varint.Reader) {
 	// Each takes at least 6 bytes: 1 for the id, 1 for the filter value's size, and 4 for the entry's own size.
-	n := r.Count(6)
+	o.entries = r.Count(6)
 	rest, start := r.Rest(), r.Offset()
-	for ; n > 0 && !r.Failed(); n-- {
+	for n := o.entries; n > 0 && !r.Failed(); n-- {
 		readPublished(r)
 	}
 	if !r.Failed() {

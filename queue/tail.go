@@ -85,11 +85,16 @@ func (t *Tail) Apply(index uint64, payload []byte, fx *Effects) error {
 	if b.Err() != nil {
 		return b.Err()
 	}
+	t.endEntry(fx)
+	return nil
+}
+
+func (t *Tail) endEntry(fx *Effects) {
+	m := t.machine
 	m.streams.sealAll(fx)
-	b.close()
+	m.current.batch.close()
 	m.op = Op{}
 	m.entries.endEntry(fx)
-	return nil
 }
 
 // tailRule says what a Tail does with a kind of op.

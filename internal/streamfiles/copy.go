@@ -52,6 +52,8 @@ type Config struct {
 	// MayMark reports whether the group's directory may get a mark (mark.go), which an older release would remove. Nil
 	// means never.
 	MayMark func() bool
+	// HasRoom reports whether the disk can easily spare some bytes: see late_parity.go. Nil means never.
+	HasRoom func(bytes int64) bool
 	// OpenFiles is shared by the groups of a broker. Nil gives this group a small bound of its own.
 	OpenFiles *OpenFiles
 	// OnFailure is called once, if a write or a sync fails. Such a failure is final. For a full disk, see no_room.go.
@@ -72,6 +74,7 @@ type Copy struct {
 	repairing chan struct{}  // a lock that holds an element during a repair or a catch-up
 	syncing   longlock.Mutex // held during Sync, so that none returns while another still syncs its files
 	parities  parities
+	late      *lateParity
 
 	isMarked atomic.Bool
 	marking  longlock.Mutex // guards newMark
@@ -82,7 +85,7 @@ type Copy struct {
 		streams Streams  // what is written, and so can be read
 		awaited Streams  // the lists that a catch-up fetches, for Probe; Apply and Reset clear them
 		copying Progress // of the running catch-up
-		gaps    map[segmentKey][]chunks.Gap
+		gaps    map[segmentKey][]knownGap
 		index   uint64                          // the newest entry of the log whose changes are written or queued
 		waiting map[entry.QueueID]chan struct{} // closed to wake the readers that wait for a stream
 		// joinable holds the writes to which further chunks may be added. Invariant: each is its stream's newest
@@ -130,11 +133,11 @@ func open(config Config, index uint64, loadFiles func(*Copy) error) (*Copy, erro
 	dir := newDirectory(config)
 	c := &Copy{config: config, dir: dir, reader: newSegmentReader(dir), unsynced: newUnsynced(config), repairing: make(chan struct{}, 1)}
 	c.context, c.cancel = context.WithCancel(context.Background())
-	c.parities.files = config.Files
+	c.parities.files, c.late = config.Files, newLateParity(c)
 	c.progress.L = &c.mu
 	c.mu.waiting, c.mu.suspects = make(map[entry.QueueID]chan struct{}), make(map[segmentKey]uint)
 	c.mu.joinable = make(map[entry.QueueID]*appendJob)
-	c.mu.gaps = make(map[segmentKey][]chunks.Gap)
+	c.mu.gaps = make(map[segmentKey][]knownGap)
 	c.mu.index = index
 	if err := loadFiles(c); err != nil {
 		c.Close()
@@ -159,6 +162,7 @@ func (c *Copy) Close() {
 	c.repairing <- struct{}{} // Wait for a running repair.
 	<-c.repairing
 	_ = c.Sync() // OnFailure has got a final error, and the log has the chunks that have found no room.
+	c.late.stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, timer := range [...]*time.Timer{c.mu.timer, c.mu.scrub, c.mu.parked.timer} {
@@ -342,6 +346,8 @@ func (c *Copy) reset(streams Streams) error {
 			}
 			if c.dir.isShort(key, g) || c.dir.hasGapFile(key) {
 				c.suspect(key)
+			} else if c.config.HasRoom != nil && !c.parities.covers(c.dir.path(key), g) {
+				c.late.add(bareSegment{key, int64(g.Bytes)})
 			}
 			if err := c.dir.truncateSegment(key, g); err != nil {
 				return err

@@ -38,6 +38,7 @@ type broker struct {
 	damages atomic.Int64
 	began   int64 // the time of the first chunk; each later one is 10 ms newer
 	failure error
+	hasRoom func(int64) bool
 
 	// A repair fetches on a timer's goroutine. synctest.Wait orders its writes before the test's reads, but
 	// nothing orders the test's writes before a later timer. So those need the mutex.
@@ -85,6 +86,7 @@ func (b *broker) open(checkpoint state) {
 		Files: b.disk, Data: b.data, Group: 1, Logger: slog.New(slog.DiscardHandler), Fetch: b.fetch, Probe: b.probe,
 		OnFailure: func(err error) { b.failure = err },
 		OnDamage:  func() { b.damages.Add(1) },
+		HasRoom:   b.hasRoom,
 	}, checkpoint.lists(), checkpoint.index)
 	testsupport.Must(b.t, err)
 	b.Copy = c

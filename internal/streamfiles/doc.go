@@ -56,7 +56,7 @@
 // only good copy of those chunks. If the catch-up succeeded without that broker's answer, the group could then drop
 // that broker's replica, for example when the number of replicas is lowered. The chunks would then be lost.
 //
-// Readers skip a gap by the same rule.
+// Readers pass a gap by the same rule. They still get its sound messages (remains.go).
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. A file stays
 // open only between a write and its fsync, and Config.OpenFiles bounds those.

@@ -28,7 +28,7 @@ type Missing struct {
 	First, Next uint64 // the offsets of the first message, and after the last one
 }
 
-// Missing returns the known gaps in order, and joins adjacent ones. Their offsets are kept only in memory, so after
+// Missing returns the lost parts of the known gaps in order, joined. Their offsets are kept only in memory, so after
 // Open a gap is unknown until its segment's first repair.
 func (c *Copy) Missing() (joined []Missing) {
 	var all []Missing
@@ -38,7 +38,7 @@ func (c *Copy) Missing() (joined []Missing) {
 		for _, gap := range gaps {
 			// Leave out a gap beyond the part that readers see. It belongs to a catch-up that has not ended.
 			if gap.From.Offset < g.Next {
-				all = append(all, Missing{key.queue, gap.From.Offset, gap.To.Offset})
+				all = append(all, gap.lost...)
 			}
 		}
 	}
@@ -61,14 +61,14 @@ func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
 	}
 	for _, gap := range c.gapsOf(d.segment) {
 		if gap.From.Position <= d.Position && d.Position < gap.To.Position {
-			return gap, true
+			return gap.Gap, true
 		}
 	}
 	return chunks.Gap{}, false
 }
 
 // ReadBeyondLoss is like Read. But a reader's query, which has the flag Retained, passes over a known gap once all
-// replicas have answered that they lack its chunks. The run then begins after the gap, as it does after retention.
+// replicas have answered that they lack its chunks. The run then begins with the next sound message.
 func (c *Copy) ReadBeyondLoss(ctx context.Context, q chunks.Query, buffer []byte) (chunks.Run, error) {
 	for {
 		run, err := c.Read(q, buffer)
@@ -85,12 +85,15 @@ func (c *Copy) ReadBeyondLoss(ctx context.Context, q chunks.Query, buffer []byte
 		if failure != nil || len(found.Data) > 0 || found.Gap.To.Offset <= q.Offset {
 			return run, err
 		}
+		if sound, failure := ReadInGap(c, q, found.Gap); failure != nil || len(sound.Data) > 0 {
+			return sound, failure
+		}
 		q.Offset, q.Hint = found.Gap.To.Offset, found.Gap.To.Place
 	}
 }
 
 // gapsOf returns a segment's known gaps. The caller must not change them.
-func (c *Copy) gapsOf(key segmentKey) []chunks.Gap {
+func (c *Copy) gapsOf(key segmentKey) []knownGap {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.gaps[key]
@@ -129,7 +132,7 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 // so it is far cheaper than a repair, which reads the whole segment.
 func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 	g, _ := c.listed(key)
-	return slices.ContainsFunc(c.gapsOf(key), func(gap chunks.Gap) bool {
+	return slices.ContainsFunc(c.gapsOf(key), func(gap knownGap) bool {
 		if gap.From.Position >= g.Bytes { // It belongs to a catch-up that has not ended.
 			return false
 		}
@@ -158,15 +161,17 @@ func (c *Copy) writeGap(key segmentKey, gap chunks.Gap) error {
 
 // noteGaps records the gaps that a check of a segment's bytes from…to has found. They replace the known gaps that
 // begin in those bytes. It logs the new gaps, and schedules a repair while the segment has any gap.
-func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []chunks.Gap) {
+func (c *Copy) noteGaps(key segmentKey, from, to uint64, found []knownGap) {
 	before := c.gapsOf(key)
 	for _, gap := range found {
-		if !slices.Contains(before, gap) {
-			c.config.Logger.Error("a stream has a gap: no running replica has these messages",
-				"file", c.dir.path(key)+segmentSuffix, "first", gap.From.Offset, "last", gap.To.Offset-1)
+		for _, lost := range gap.lost {
+			if !slices.ContainsFunc(before, func(old knownGap) bool { return slices.Contains(old.lost, lost) }) {
+				c.config.Logger.Error("a stream has a gap: no running replica has these messages",
+					"file", c.dir.path(key)+segmentSuffix, "first", lost.First, "last", lost.Next-1)
+			}
 		}
 	}
-	gaps := slices.DeleteFunc(slices.Clone(before), func(gap chunks.Gap) bool { return from <= gap.From.Position && gap.From.Position < to })
+	gaps := slices.DeleteFunc(slices.Clone(before), func(gap knownGap) bool { return from <= gap.From.Position && gap.From.Position < to })
 	gaps = append(gaps, found...)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,8 +19,8 @@ import (
 // Each segment has a parity file, whose format package baddisk defines. It restores damaged sectors, and the chunks' own
 // checksums confirm the result. So the file is never synced, and its errors are ignored: they can only prevent a repair.
 //
-// The parity is computed from chunks in memory, and only grows. If it were computed again from the segment, it would
-// take on the segment's damage.
+// The parity also tells the sound messages of a gap (remains.go). So it vouches only for chunks that were in memory, or
+// have been verified. A repair computes it again, and late_parity.go asks for one if a segment lacks its parity.
 
 const (
 	paritySuffix = ".parity"
@@ -56,13 +56,59 @@ func (p *parities) add(path string, g chunks.Segment, run chunks.Run) {
 		one.Resume(paritySeed(g), stripe, nil)
 	}
 	if one.Len() < position { // Only the segment has the bytes in between.
-		before, _ := p.read(path+segmentSuffix, one.Len(), position)
+		from := one.Len()
+		before, _ := p.read(path+segmentSuffix, from, position)
 		_, _ = one.Write(before) // It never fails.
+		one.Doubt(from, position)
 	}
-	_, _ = one.Write(run.Data[min(one.Len()-position, int64(len(run.Data))):])
+	extend(&one.Parity, run)
 	if one.Len()-one.saved >= parityLagBytes {
 		p.write(path, one)
 	}
+}
+
+// extend covers the part of a run that lies beyond a parity's end. REQUIRES: the run doesn't begin beyond that end.
+func extend(parity *baddisk.Parity, run chunks.Run) {
+	from := parity.Len()
+	_, _ = parity.Write(run.Data[min(from-int64(run.Position), int64(len(run.Data))):]) // It never fails.
+	run.Mark(from, parity)
+}
+
+// renew replaces the guards of the good runs that a repair finds, which it must get in their order. It computes them in
+// "fresh". A stripe with a gap keeps its guard.
+func (p *parities) renew(path string, g chunks.Segment, fresh *baddisk.Parity, run chunks.Run) {
+	if position := int64(run.Position); position == 0 || fresh.Len() < position {
+		fresh.Resume(paritySeed(g), (position+baddisk.StripeBytes-1)/baddisk.StripeBytes, nil)
+	}
+	extend(fresh, run)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unload(path)
+	fresh.Take(func(guards []byte, offset int64) {
+		f, err := p.files.OpenFile(path+paritySuffix, os.O_RDWR|os.O_CREATE, 0o600)
+		if err != nil {
+			return
+		}
+		defer f.Close()
+		stripe, covered := fresh.Len()/baddisk.StripeBytes, fresh.Len()%baddisk.StripeBytes
+		if covered > 0 && baddisk.Covered(f, stripe) > covered {
+			guards = guards[:len(guards)-baddisk.GuardBytes]
+		}
+		_, _ = f.WriteAt(guards, offset)
+	})
+}
+
+// covers reports whether a segment's parity file seems to be complete.
+func (p *parities) covers(path string, g chunks.Segment) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unload(path)
+	f, err := files.Open(p.files, path+paritySuffix)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return baddisk.Covers(f, int64(g.Bytes))
 }
 
 // load returns the end of a segment's parity, and keeps it in memory. REQUIRES: mu held.
@@ -146,10 +192,10 @@ func (p *parities) cut(path string, g chunks.Segment) {
 	}
 	p.write(path, one)
 	stripe := end / baddisk.StripeBytes
-	kept := p.restore(path, g, stripe*baddisk.StripeBytes, end)
+	kept, _ := p.restore(path, g, stripe*baddisk.StripeBytes, end) // After an error, the stripe stays without parity.
 	_ = files.Truncate(p.files, path+paritySuffix, stripe*baddisk.GuardBytes)
 	one.Resume(paritySeed(g), stripe, nil)
-	_, _ = one.Write(kept)
+	one.WriteRestored(kept)
 }
 
 // correct returns the chunks from a damaged one on, or nil if the parity can't restore that chunk.
@@ -158,33 +204,42 @@ func (p *parities) correct(path string, g chunks.Segment, at chunks.Edge) []byte
 	defer p.mu.Unlock()
 	p.unload(path)
 	from := int64(at.Position)
-	data := p.restore(path, g, from, from+chunks.HeaderSize)
-	if size, _ := chunks.Size(data); size > len(data) {
-		data = p.restore(path, g, from, from+int64(size))
+	found, _ := p.restore(path, g, from, from+chunks.HeaderSize) // After an error, Verified gets no bytes.
+	if size, _ := chunks.Size(found.Bytes); size > len(found.Bytes) {
+		found, _ = p.restore(path, g, from, from+int64(size))
 	}
-	good, err := Verified(data)
+	good, err := Verified(found.Bytes)
 	if err != nil || chunks.Chunk(good).First() != at.Offset {
 		return nil
 	}
 	return good
 }
 
+// remains is like restore, but returns no further bytes.
+func (p *parities) remains(path string, g chunks.Segment, from, to int64) (baddisk.Restored, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unload(path)
+	g.Bytes = uint64(to)
+	return p.restore(path, g, from, to)
+}
+
 // restore returns a segment's bytes between two positions, and the rest of their last stripe up to g.Bytes. It restores
-// the sectors that it can, and returns nil if a file can't be read. REQUIRES: mu held.
-func (p *parities) restore(path string, g chunks.Segment, from, to int64) []byte {
+// the sectors that it can. REQUIRES: mu held.
+func (p *parities) restore(path string, g chunks.Segment, from, to int64) (baddisk.Restored, error) {
 	first := from / baddisk.StripeBytes
 	next := (min(to, int64(g.Bytes)) + baddisk.StripeBytes - 1) / baddisk.StripeBytes
 	guards, err := p.read(path+paritySuffix, first*baddisk.GuardBytes, next*baddisk.GuardBytes)
 	if err != nil {
-		return nil
+		return baddisk.Restored{}, err
 	}
 	start := first * baddisk.StripeBytes
 	content, err := p.read(path+segmentSuffix, start, next*baddisk.StripeBytes)
 	if err != nil {
-		return nil
+		return baddisk.Restored{}, err
 	}
-	content = baddisk.Restore(content, guards, paritySeed(g)).Bytes
-	return content[from-start : min(int64(len(content)), int64(g.Bytes)-start)]
+	end := min(int64(len(content)), int64(g.Bytes)-start)
+	return baddisk.Restore(content, guards, paritySeed(g)).Part(int(from-start), int(end)), nil
 }
 
 // read returns a file's bytes between two positions, with zeros for those that it can't read.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
+	"github.com/mirrormq/mirrormq/internal/host/baddisk"
 	"github.com/mirrormq/mirrormq/internal/model/chunks"
 )
 
@@ -223,7 +224,8 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 		Hint: chunks.Place{Segment: key.first, Slot: have.Chunks, Position: have.Bytes},
 	}
 	var buffer []byte
-	var gaps []chunks.Gap
+	var gaps []knownGap
+	var fresh baddisk.Parity
 	for q.Hint.Position < want.Bytes {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -239,7 +241,11 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 				if err := c.writeGap(key, got.Gap); err != nil {
 					return err
 				}
-				gaps = append(gaps, got.Gap)
+				gap, err := c.parities.examine(key.queue, c.dir.path(key), want, got.Gap)
+				if err != nil {
+					return err
+				}
+				gaps = append(gaps, gap)
 				q.Offset, q.Hint = got.Gap.To.Offset, got.Gap.To.Place
 				continue
 			}
@@ -251,7 +257,11 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 			// a deletion of the stream may have removed the directory.
 			return err
 		}
-		c.parities.add(c.dir.path(key), want, run) // An older release's segment gets its parity here.
+		if why.index > 0 { // A catch-up goes on within a stripe.
+			c.parities.add(c.dir.path(key), want, run)
+		} else {
+			c.parities.renew(c.dir.path(key), want, &fresh, run)
+		}
 		buffer = run.Data
 		q.Offset, q.Hint = run.Tail()
 		if why.reached != nil {

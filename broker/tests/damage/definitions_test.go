@@ -256,13 +256,37 @@ func TestALostDeletionOfAUserStopsEachStartUntilAnOperatorConsents(t *testing.T)
 	bt.Request(t, b, bt.Guest, "DELETE", "users/leaver", "", 204)
 	for _, sealed := range []bool{true, false} {
 		data := loss{inTopology: "leaver"}.harm(t, running, sealed)
+		config := broker.Config{Name: "b1", Data: data, AMQP: "-", HTTP: "-"}
 		for range 2 {
-			_, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: data, AMQP: "-", HTTP: "-"})
+			_, err := broker.Check(config)
+			testsupport.ExpectError(t, "a check without consent", err, broker.ErrDefinitionsLost)
+			_, err = broker.Start(t.Context(), config)
 			testsupport.ExpectError(t, "a start without consent", err, broker.ErrDefinitionsLost)
 		}
 		consent(t, data)
+		bt.ValueOf[broker.Outlook](t)(broker.Check(config))
 		expectNotes(t, bt.StartIn(t, data), "a deleted user or a withdrawn right may be back")
 		_, err := os.Stat(filepath.Join(data, broker.LostDefinitionsFile))
 		testsupport.ExpectError(t, "the consent after the start", err, os.ErrNotExist)
 	}
+}
+
+func TestASurvivorGoesOnWithoutALostDeclare(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups, c.Fsync = 1, "always" })
+	bt.NewClient(t, c.Brokers["b1"]).Declare("orders", amqp091.Table{"x-lost": "yes", "x-ack-quorum": "all"})
+	send(t, c.Brokers["b1"], "", "orders", 0, 2)
+	config := c.Configs["b1"]
+	config.Data = loss{inTopology: "x-lost"}.harm(t, config.Data, true)
+	c.Stop(c.Names...)
+	c.Configs["b1"] = config
+
+	s := bt.OpenSurvivor(t, config.Data)
+	if !s.HasHoles || fmt.Sprint(s.Groups[1].Queues) != "[orders in /]" {
+		t.Errorf("the survivor has holes: %t, and the queues %v; want holes, and orders", s.HasHoles, s.Groups[1].Queues)
+	}
+	bt.Must(t, s.Begin(""))
+	c.Start("b1")
+	bt.NewClient(t, c.Brokers["b1"]).ExpectQueue("orders", "<message0> <message1>")
+	expectNotes(t, c.Brokers["b1"], "a change of the definitions is lost")
 }

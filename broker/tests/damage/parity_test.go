@@ -2,10 +2,16 @@ package damage
 
 import (
 	"bytes"
+	"fmt"
+	"os"
+	"slices"
 	"testing"
+
+	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
 // sectorAndByte zeroes 4 KiB, and changes a byte in another entry. The two places share no column of the parity.
@@ -39,10 +45,17 @@ const firstHit, lastHit = 60, 160
 // expectOnlyHitLost consumes "q", and returns how many messages are missing. Each must share a sector with the damage.
 func expectOnlyHitLost(t *testing.T, b *broker.Broker) (lost int) {
 	t.Helper()
+	lost = readAllButHit(t, b, nil)
+	bt.AwaitEmpty(t, b, "q")
+	return lost
+}
+
+func readAllButHit(t *testing.T, b *broker.Broker, arguments amqp091.Table) (lost int) {
+	t.Helper()
 	const neighbours = 2 // that can reach into the same sector
 	c := bt.NewClient(t, b)
 	bt.Must(t, c.Qos(10, 0, false))
-	deliveries, err := c.Consume("q", "", false, false, false, false, nil)
+	deliveries, err := c.Consume("q", "", false, false, false, false, arguments)
 	bt.Must(t, err)
 	for i := 0; i < total; i++ {
 		d := bt.Next(t, deliveries)
@@ -55,7 +68,6 @@ func expectOnlyHitLost(t *testing.T, b *broker.Broker) (lost int) {
 		bt.Must(t, d.Ack(false))
 	}
 	bt.Must(t, c.Close())
-	bt.AwaitEmpty(t, b, "q")
 	return lost
 }
 
@@ -83,6 +95,10 @@ func TestLargeDamageCostsOnlyTheMessagesInItsSectors(t *testing.T) {
 			lost, named := expectOnlyHitLost(t, b), 0
 			for _, note := range bt.Get[node](t, b, "nodes/b1").Log.SetAside {
 				named += note.Messages
+				list := bt.ValueOf[[]byte](t)(os.ReadFile(fmt.Sprintf("%s.%d.csv", note.File, bt.GroupOf(t, b, "q"))))
+				if n := bytes.Count(list, []byte("\n/,q,")); n != note.Messages {
+					t.Errorf("the list beside %s has %d messages, want %d", note.File, n, note.Messages)
+				}
 			}
 			if left := summaryOf(t, saved).Damaged; named != lost || len(left) != 1 || int(left[0].Messages) != lost {
 				t.Errorf("the broker names %d messages, and the backup %+v; want the %d lost ones", named, left, lost)
@@ -105,4 +121,51 @@ func TestLargeDamageToAllReplicasCostsOnlyTheMessagesInItsSectors(t *testing.T) 
 	leader := c.Leader(1)
 	lost := expectOnlyHitLost(t, c.Brokers[c.Others(leader)[0]])
 	awaitSetAside(t, c.Brokers[leader], lost)
+}
+
+var asStream, fromFirst = amqp091.Table{"x-queue-type": "stream"}, amqp091.Table{"x-stream-offset": "first"}
+
+func TestLargeDamageAfterAKillCostsOnlyTheMessagesInItsSectors(t *testing.T) {
+	for name, c := range map[string]struct{ declare, consume amqp091.Table }{"a queue": {}, "a stream": {asStream, fromFirst}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			running := t.TempDir()
+			fill(t, bt.StartIn(t, running), c.declare)
+			data := bt.CrashCopy(t, running)
+			spoilWithParity(t, data, inLog, firstHit, zeroMessages(lastHit))
+			b := bt.StartIn(t, data)
+			again := bt.CrashCopy(t, data)
+			notes := bt.Get[apitypes.Node](t, b, "nodes/b1").Log.SetAside
+			if !slices.ContainsFunc(notes, func(note apitypes.SetAside) bool { return note.Queue == "" }) {
+				t.Errorf("the broker names %+v, want an unknown number of messages too", notes)
+			}
+			if first, second := readAllButHit(t, b, c.consume), readAllButHit(t, bt.StartIn(t, again), c.consume); first != second {
+				t.Errorf("%d messages are lost, but %d after another kill", first, second)
+			}
+		})
+	}
+}
+
+func TestLargeDamageInAStreamCostsOnlyTheMessagesInItsSectors(t *testing.T) {
+	t.Parallel()
+	data := stoppedWith(t, asStream)
+	spoilWithParity(t, data, inStream, firstHit, zeroMessages(lastHit))
+	b := bt.StartIn(t, data)
+	lost := readAllButHit(t, b, fromFirst)
+	if named := bt.Get[apitypes.Node](t, b, "nodes/b1").Log.StreamMissing; int(named) != lost {
+		t.Errorf("the broker names %d messages, want the %d lost ones", named, lost)
+	}
+	to := bt.StartIn(t, t.TempDir())
+	bt.RestoreTo(t, to, "", bt.BackupOf(t, b, "?gaps=true"), 200)
+	if n := readAllButHit(t, to, fromFirst); n != lost {
+		t.Errorf("the backup lacks %d messages, want %d", n, lost)
+	}
+}
+
+func TestLargeDamageToAllKilledBrokersCostsOnlyTheMessagesInItsSectors(t *testing.T) {
+	c := killedCluster(t)
+	spoilWithParity(t, c.Configs["b1"].Data, inLog, firstHit, zeroMessages(lastHit))
+	bt.Must(t, bt.OpenSurvivor(t, c.Configs["b1"].Data).Begin(""))
+	c.Start("b1")
+	expectOnlyHitLost(t, c.Brokers["b1"])
 }

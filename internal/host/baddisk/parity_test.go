@@ -80,3 +80,50 @@ func BenchmarkParity(b *testing.B) {
 		p.Take(func([]byte, int64) {})
 	}
 }
+
+// marked returns a file whose last sector nobody has verified, with a message at each multiple of 300 bytes.
+func marked() (file []byte, p *Parity) {
+	file, _ = guarded()
+	p = new(Parity)
+	p.Reset(someSeed)
+	_, _ = p.Write(file[:len(file)-1])
+	for at := 0; at < len(file); at += 300 {
+		p.Mark(int64(at), 1<<37+uint64(at))
+	}
+	p.Doubt(int64(len(file)-2), int64(len(file)-1))
+	_, _ = p.Write(file[len(file)-1:])
+	return file, p
+}
+
+func guardsOf(p *Parity) (guards []byte) {
+	p.Take(func(all []byte, _ int64) { guards = bytes.Clone(all) })
+	return guards
+}
+
+func TestTheFirstMarkBehindDamageIsFound(t *testing.T) {
+	file, p := marked()
+	guards := guardsOf(p)
+	clear(file[StripeBytes : StripeBytes+40*sectorBytes])
+	guards[GuardBytes+sumsOffset+40*rowBytes+6]++ // This mark of a sound sector must not count either.
+	restored := Restore(file, guards, someSeed)
+	var again Parity
+	again.Reset(someSeed)
+	again.WriteRestored(restored)
+	for _, r := range []Restored{restored, Restore(restored.Bytes, guardsOf(&again), someSeed)} {
+		const start, want = 1000, (StripeBytes + 41*sectorBytes + 299) / 300 * 300
+		r = r.Part(start, len(file))
+		if at, tag, found := r.NextMark(r.FirstLost(0)); !found || start+at != want || tag != 1<<37+want {
+			t.Errorf("got the mark %x at %d (found: %t), want that at %d", tag, start+at, found, want)
+		}
+	}
+}
+
+func TestAnUnverifiedSectorIsRestoredButNotVouchedFor(t *testing.T) {
+	file, p := marked()
+	damaged := bytes.Clone(file)
+	damaged[len(file)-5]++
+	r := Restore(damaged, guardsOf(p), someSeed)
+	if want := len(file) / sectorBytes * sectorBytes; !bytes.Equal(r.Bytes, file) || r.FirstLost(0) != want {
+		t.Errorf("got %d sound bytes, want %d, and the whole file restored", r.FirstLost(0), want)
+	}
+}

@@ -35,14 +35,8 @@ func (s *Survivor) checkWhole() error {
 // passDamage brings each replica past its lost entries. REQUIRES: the broker can't start in its old cluster.
 func (s *Survivor) passDamage() error {
 	notes := damage.OpenNotes(s.directory().Files, s.log.DamagedDirectory(), slog.New(slog.DiscardHandler))
-	if len(s.log.Holes()) > 0 {
-		_, applied, _ := s.log.Bounds(entry.Topology)
-		if err := damage.AcceptHoles(s.log, notes); err != nil {
-			return err
-		}
-		if _, err := s.replay(entry.Topology, applied, applyToTopology(s.topology)); err != nil {
-			return err
-		}
+	if err := s.passDamageInTopology(notes); err != nil {
+		return err
 	}
 	for _, g := range s.Groups[1:] {
 		if !g.Has {
@@ -53,6 +47,31 @@ func (s *Survivor) passDamage() error {
 		}
 	}
 	return nil
+}
+
+// passDamageInTopology needs no file of consent, because the command has warned of HasHoles, and asked.
+func (s *Survivor) passDamageInTopology(notes *damage.Notes) error {
+	lost, err := damage.LostDefinitions(s.log)
+	if err != nil {
+		return err
+	}
+	if len(lost) > 0 {
+		s.topology, err = s.salvageOfDefinitions(notes).Accept()
+		return err
+	}
+	if len(s.log.Holes()) == 0 {
+		return nil
+	}
+	_, applied, _ := s.log.Bounds(entry.Topology)
+	if err := damage.AcceptHoles(s.log, notes); err != nil {
+		return err
+	}
+	_, err = s.replay(entry.Topology, applied, applyToTopology(s.topology))
+	return err
+}
+
+func (s *Survivor) salvageOfDefinitions(notes *damage.Notes) *damage.DefinitionsSalvage {
+	return &damage.DefinitionsSalvage{Log: s.log, Notes: notes, Self: s.layout.ID(), Members: s.layout.Members()}
 }
 
 func (s *Survivor) passDamageIn(id entry.GroupID, notes *damage.Notes) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/log"
+	"github.com/mirrormq/mirrormq/queue"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -85,9 +86,9 @@ func open(data, name string, overlay files.System) (*Survivor, error) {
 	if s.promises, err = datadir.OpenPromises(s.directory()); err != nil {
 		return nil, err
 	}
-	options := log.Options{Files: overlay, Alone: true, OnDamage: func(entry.GroupID, uint64) {}}
+	options := log.Options{Alone: true, Mark: queue.MarkBatch, OnDamage: ignoreDamage}
 	if overlay != nil {
-		options.SlackBytes = noCompaction
+		options = ReadOnly(overlay)
 	}
 	if s.log, err = log.Open(filepath.Join(data, "log"), options); err != nil {
 		return nil, err
@@ -106,6 +107,13 @@ func open(data, name string, overlay files.System) (*Survivor, error) {
 	return s, nil
 }
 
+// ReadOnly returns the options for a log that may be damaged, and whose changes stay in an overlay.
+func ReadOnly(overlay files.System) log.Options {
+	return log.Options{Files: overlay, Alone: true, OnDamage: ignoreDamage, SlackBytes: noCompaction}
+}
+
+func ignoreDamage(entry.GroupID, uint64) {}
+
 func (s *Survivor) directory() datadir.Directory {
 	return datadir.Directory{Files: files.OrOS(s.overlay), Path: s.data}
 }
@@ -113,15 +121,25 @@ func (s *Survivor) directory() datadir.Directory {
 // Close unlocks the directory. It is idempotent.
 func (s *Survivor) Close() error { return s.log.Close() }
 
-// readGroups rebuilds the topology from the log, and fills s.Groups.
-func (s *Survivor) readGroups() error {
-	if err := damage.CheckTopology(s.log); err != nil {
-		return err
+// readTopology rebuilds the topology from the log, without the entries that are lost.
+func (s *Survivor) readTopology() (*topology.State, error) {
+	lost, err := damage.LostDefinitions(s.log)
+	if err != nil {
+		return nil, err
+	}
+	if len(lost) > 0 {
+		return s.salvageOfDefinitions(nil).Preview()
 	}
 	state, from, err := raftgroup.Restore(s.log, entry.Topology, topology.New, topology.Restore)
 	if err == nil {
 		_, err = s.replay(entry.Topology, from.At, applyToTopology(state))
 	}
+	return state, err
+}
+
+// readGroups sets s.topology and s.Groups.
+func (s *Survivor) readGroups() error {
+	state, err := s.readTopology()
 	if err != nil {
 		return err
 	}

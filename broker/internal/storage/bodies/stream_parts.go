@@ -61,8 +61,8 @@ func firstPart(run []byte) []byte {
 	return lost
 }
 
-// readStream returns no chunks only if retention or a deletion has removed those before the offset "end". For a
-// gap, it returns a lost chunk.
+// readStream returns no chunks only if retention or a deletion has removed those before the offset "end". For the
+// lost messages of a gap, it returns a lost chunk.
 func (b *StreamParts) readStream(ctx context.Context, q chunks.Query, end uint64) (chunks.Run, error) {
 	if err := b.Files.Flush(); err != nil {
 		return chunks.Run{}, err
@@ -85,6 +85,16 @@ func (b *StreamParts) readStream(ctx context.Context, q chunks.Query, end uint64
 	if first >= end {
 		return chunks.Run{}, nil
 	}
-	records := min(min(gap.To.Offset, end)-first, math.MaxUint32)
+	next := gap.To.Offset
+	if run, err = streamfiles.ReadInGap(b.Files, q, gap); err != nil {
+		return chunks.Run{}, err
+	}
+	if len(run.Data) > 0 {
+		next = chunks.Chunk(run.Data).First()
+	}
+	if next <= first {
+		return run, nil
+	}
+	records := min(min(next, end)-first, math.MaxUint32)
 	return chunks.Run{Data: chunks.Lost(first, uint32(records), gap.Time)}, nil
 }

@@ -45,14 +45,13 @@ var ErrDefinitionsLost = errors.New("damage may have undone a recent change, suc
 // belong to several.
 const recovered = "recovered"
 
-// DefinitionsSalvage brings a single broker's topology past the entries that its start can't read.
+// DefinitionsSalvage brings the topology of a single broker, or of a survivor, past its unreadable entries. It serves
+// one call.
 type DefinitionsSalvage struct {
 	Log     *log.Log
 	Notes   *Notes
 	Self    uint64              // this broker's raft id
 	Members *memberlist.Members // from the data directory
-	Files   files.System
-	Data    string // the data directory
 
 	found *census
 	lost  []uint64 // the indexes of the entries that are known to be lost
@@ -63,33 +62,76 @@ type DefinitionsSalvage struct {
 	revived []*topology.Queue
 }
 
-// Run writes a checkpoint if an entry is lost, or if the log has holes. Call it before any group is opened, and
-// log.Log.ForgetHoles after the Salvage of all groups. After a crash it can run again.
-//
-// Without the DefinitionsConsentFile, it returns ErrDefinitionsLost instead.
-func (s *DefinitionsSalvage) Run() error {
-	err := readTopologyEntries(s.Log, func(log.Entry) error { return nil }, func(index uint64) error {
-		s.lost = append(s.lost, index)
+// CheckDefinitions returns ErrDefinitionsLost if a single broker's log has lost an entry of the topology, or has holes,
+// unless the DefinitionsConsentFile exists.
+func CheckDefinitions(l *log.Log, system files.System, data string) error {
+	_, err := needsSalvage(l, system, data)
+	return err
+}
+
+func needsSalvage(l *log.Log, system files.System, data string) (bool, error) {
+	lost, err := LostDefinitions(l)
+	if err != nil || len(lost)+len(l.Holes()) == 0 {
+		return false, err
+	}
+	if !hasConsent(system, data, DefinitionsConsentFile) {
+		return false, ErrDefinitionsLost
+	}
+	return true, nil
+}
+
+// LostDefinitions returns the indexes of the topology's entries that are known to be lost.
+func LostDefinitions(l *log.Log) (lost []uint64, err error) {
+	err = readTopologyEntries(l, func(log.Entry) error { return nil }, func(index uint64) error {
+		lost = append(lost, index)
 		return nil
 	})
-	if err != nil || len(s.lost)+len(s.Log.Holes()) == 0 {
-		return err
+	return lost, err
+}
+
+// Run is CheckDefinitions, followed by Accept if anything is lost. Call it before any group is opened, and
+// log.Log.ForgetHoles after the Salvage of all groups.
+func (s *DefinitionsSalvage) Run(system files.System, data string) error {
+	isNeeded, err := needsSalvage(s.Log, system, data)
+	if isNeeded {
+		_, err = s.Accept()
 	}
-	if !hasConsent(s.Files, s.Data, DefinitionsConsentFile) {
-		return ErrDefinitionsLost
+	return err
+}
+
+// Preview returns the topology with its repairs, and writes nothing.
+func (s *DefinitionsSalvage) Preview() (*topology.State, error) {
+	known, err := s.plan()
+	if err != nil {
+		return nil, err
+	}
+	return known.State, nil
+}
+
+func (s *DefinitionsSalvage) plan() (known *replayedTopology, err error) {
+	if s.lost, err = LostDefinitions(s.Log); err != nil {
+		return nil, err
 	}
 	if s.found, err = takeCensus(s.Log); err != nil {
-		return err
+		return nil, err
 	}
-	var known *replayedTopology
-	for _, plan := range []func(*replayedTopology){s.planVhostsAndDeletions, s.planDeclarations, s.settleMoves} {
+	for _, step := range []func(*replayedTopology){s.planVhostsAndDeletions, s.planDeclarations, s.settleMoves} {
 		if known, err = s.replay(); err != nil {
-			return err
+			return nil, err
 		}
-		plan(known)
+		step(known)
 	}
-	if err := s.writeNotes(known); err != nil {
-		return err
+	return known, nil
+}
+
+// Accept is like Preview, but names the losses, and writes a checkpoint. After a crash it can run again.
+func (s *DefinitionsSalvage) Accept() (*topology.State, error) {
+	known, err := s.plan()
+	if err == nil {
+		err = s.writeNotes(known)
+	}
+	if err != nil {
+		return nil, err
 	}
 	// A group refuses a move whose epoch is not above its last one.
 	at, err := extend(s.Log, entry.Topology, s.found.epoch)
@@ -97,10 +139,10 @@ func (s *DefinitionsSalvage) Run() error {
 		err = known.apply(log.Entry{Term: at.Term, Index: at.Index})
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	head := raftgroup.Head{Members: replicate.Members{Voters: []uint64{s.Self}}}
-	return s.Log.Checkpoint(entry.Topology, at, raftgroup.WithHead(head, known.Checkpoint))
+	return known.State, s.Log.Checkpoint(entry.Topology, at, raftgroup.WithHead(head, known.Checkpoint))
 }
 
 // replay applies the readable entries, and the repairs that are planned so far. A hole may have taken the last entries
@@ -307,18 +349,8 @@ func readTopology(l *log.Log) (*topology.State, error) {
 	return known.State, readTopologyEntries(l, known.apply, refuse)
 }
 
-// CheckTopology returns a *log.DamagedError if an entry of the topology is known to be lost. It is for a broker of a
-// cluster, in which another broker may have that entry.
-func CheckTopology(l *log.Log) error {
-	_, err := readTopology(l)
-	return err
-}
-
-// AcceptHoles is like DefinitionsSalvage.Run, for a topology that must pass CheckTopology. It writes no checkpoint.
+// AcceptHoles is like DefinitionsSalvage.Accept, for a topology without LostDefinitions. It writes no checkpoint.
 func AcceptHoles(l *log.Log, notes *Notes) error {
-	if err := CheckTopology(l); err != nil {
-		return err
-	}
 	if err := (&DefinitionsSalvage{Log: l, Notes: notes}).writeNotes(nil); err != nil {
 		return err
 	}

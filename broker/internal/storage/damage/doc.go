@@ -15,8 +15,8 @@
 // A replica that is asked in step 1 finds its own damage that way. So the leader learns of each lost entry.
 //
 // Steps 4 and 5 need an entry that was applied. A group's only replica can lose one that its start has yet to replay.
-// Salvage then replays the rest without raft, and writes a checkpoint. A replica with mirrors hides such an
-// entry from raft instead, until it has another broker's copy or a leader's checkpoint (hidden.go).
+// Salvage then replays its sound ops and the later entries without raft, and writes a checkpoint. A replica with mirrors
+// hides such an entry from raft instead, until it has another broker's copy or a leader's checkpoint (hidden.go).
 // DefinitionsSalvage is the Salvage of a single broker's topology.
 //
 // Package streamfiles mends the files of streams.

@@ -197,7 +197,7 @@ func (m *Mender) setAside(ctx context.Context, k key) error {
 			return err
 		}
 		if len(sound) > 0 {
-			return m.keepOnly(k.group, remains, sound)
+			return keepOnly(m.Log, k.group, remains, sound)
 		}
 	}
 	m.Checkpoint(k.group)
@@ -227,7 +227,7 @@ func (m *Mender) discard(ctx context.Context, k key, kept string, remains log.Re
 	if err != nil || len(holders) == 0 {
 		return nil, errors.Join(errAwaitsLeader, err)
 	}
-	if err := m.Notes.write(kept, k.group, lossesOf(holders, kept)); err != nil {
+	if err := m.Notes.write(kept, k.group, lossesOf(holders, kept), rowsOf(holders, remains.Find)...); err != nil {
 		return nil, err
 	}
 	if err := g.Operator.Discard(ctx, damage); err != nil {
@@ -251,12 +251,12 @@ func soundMessages(ctx context.Context, g *queuegroup.Group, remains log.Remains
 }
 
 // keepOnly replaces a damaged entry by a thin one with the given messages.
-func (m *Mender) keepOnly(g entry.GroupID, remains log.Remains, sound []entry.Ref) (err error) {
+func keepOnly(l *log.Log, g entry.GroupID, remains log.Remains, sound []entry.Ref) (err error) {
 	e := remains.Entry
-	if e.Payload, err = queue.ThinDamaged(e.Payload, remains.SoundBytes(), sound); err != nil {
+	if e.Payload, err = queue.ThinDamaged(e.Payload, remains.FirstLost(0), sound); err != nil {
 		return err
 	}
-	return m.Log.Replace(g, e)
+	return l.Replace(g, e)
 }
 
 // RaftLog is raft's view of the log. It repairs a damaged entry that a replay or a lagging mirror needs.

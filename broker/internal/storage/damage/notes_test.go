@@ -9,7 +9,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/host/files"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 func TestTheFirstNoteOfEachGroupOutlastsARestart(t *testing.T) {
@@ -23,5 +25,32 @@ func TestTheFirstNoteOfEachGroupOutlastsARestart(t *testing.T) {
 	testsupport.Must(t, open().write(kept, 1, []apitypes.SetAside{{Queue: "a", Messages: 1}}))
 	if got := open().List(); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestTheListNamesWhatIsReadableAndEndsWithItsFile(t *testing.T) {
+	dir := t.TempDir()
+	kept := filepath.Join(dir, "entry-1")
+	testsupport.Must(t, os.WriteFile(kept, nil, 0o600))
+	content := entry.Content{Exchange: []byte("shop"), RoutingKey: []byte("new"), Properties: []byte("\x00\x80\x07order-7")}
+	holders := []queue.Holder{{Vhost: "/", Name: "q", Count: 2, Messages: []queue.Message{
+		{ID: 7, Ref: entry.Ref{Offset: 100, Size: 900}}, {ID: 8, Ref: entry.Ref{Offset: 1012, Size: 50}},
+	}}}
+	rows := rowsOf(holders, func(ref entry.Ref) (int, []byte) {
+		if ref.Offset == 100 {
+			return 125, content.Append(nil)
+		}
+		return 1037, nil
+	})
+	notes := OpenNotes(files.OS, dir, slog.New(slog.DiscardHandler))
+	testsupport.Must(t, notes.write(kept, 1, lossesOf(holders, kept), rows...))
+	const want = "vhost,queue,number,start,size,exchange,routing_key,message_id\n/,q,7,125,900,shop,new,order-7\n/,q,8,1037,50,,,\n"
+	if got, err := os.ReadFile(kept + ".1.csv"); string(got) != want {
+		t.Errorf("got %q and %v, want %q", got, err, want)
+	}
+	testsupport.Must(t, os.Remove(kept))
+	listed := notes.List()
+	if left, _ := os.ReadDir(dir); len(listed)+len(left) > 0 {
+		t.Errorf("got the notes %v and the files %v after the deletion, want none", listed, left)
 	}
 }

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"math"
 	"path/filepath"
+	"slices"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
-	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/mqttstate"
 	"github.com/mirrormq/mirrormq/internal/streamfiles"
 	"github.com/mirrormq/mirrormq/log"
@@ -26,12 +27,15 @@ type Salvage struct {
 	Self    uint64         // this broker's raft id
 	State   *queue.Machine // as of the group's checkpoint
 	Streams *streamfiles.Copy
-	// Removed gets the messages that Run has removed from State.
+	// Now is clustertime.Group.Now. It may be nil.
+	Now func(last int64) int64
+	// Removed gets the lost messages that Run has counted.
 	Removed []queue.Removed
 
 	tail    *queue.Tail // applies the entries after the first lost one
 	effects queue.Effects
-	losses  map[string][]apitypes.SetAside // by the file that keeps their bytes
+	damaged []uint64 // the indexes of the entries of which it has applied the remains
+	dated   uint64   // the index at which timeAfter has stopped
 }
 
 // IsNeeded reads the entries above the group's checkpoint, and corrects what it can. It reports whether an entry is
@@ -72,9 +76,8 @@ func readAround(l *log.Log, g entry.GroupID, next, last uint64, good func(log.En
 
 // Run applies all readable entries to State, and writes a checkpoint, which it describes. After a crash it can run again.
 func (s *Salvage) Run() (raftgroup.CheckpointInfo, error) {
-	s.losses = make(map[string][]apitypes.SetAside)
 	_, last, _ := s.Log.Bounds(s.Group)
-	if err := readAround(s.Log, s.Group, s.State.Applied()+1, last.Index, s.apply, s.skip); err != nil {
+	if err := readAround(s.Log, s.Group, s.State.Applied()+1, last.Index, s.apply, s.applyRemains); err != nil {
 		return raftgroup.CheckpointInfo{}, err
 	}
 	at, err := extend(s.Log, s.Group, 0)
@@ -85,8 +88,33 @@ func (s *Salvage) Run() (raftgroup.CheckpointInfo, error) {
 		return raftgroup.CheckpointInfo{}, err
 	}
 	head := raftgroup.Head{Members: replicate.Members{Voters: []uint64{s.Self}}}
-	err = s.Log.Checkpoint(s.Group, at, raftgroup.WithHead(head, s.State.Checkpoint))
+	if err = s.Log.Checkpoint(s.Group, at, raftgroup.WithHead(head, s.State.Checkpoint)); err == nil {
+		err = s.keepSound()
+	}
 	return raftgroup.CheckpointInfo{At: at, Head: head}, err
+}
+
+// keepSound makes the messages of the damaged entries readable. It must follow the checkpoint, because a replay can't use
+// thin entries. After a crash in between, the Mender does the same.
+func (s *Salvage) keepSound() error {
+	references := s.State.References()
+	for _, index := range s.damaged {
+		sound := references.Of(index)
+		if len(sound) == 0 {
+			continue
+		}
+		remains, err := s.Log.Remains(s.Group, index)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(sound, func(ref entry.Ref) bool { return !remains.Has(ref) }) {
+			continue // The damage has grown, and the Mender must remove more messages.
+		}
+		if err := keepOnly(s.Log, s.Group, remains, sound); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Salvage) apply(e log.Entry) error {
@@ -102,16 +130,48 @@ func (s *Salvage) apply(e log.Entry) error {
 	return err
 }
 
-// skip passes over a lost entry.
-func (s *Salvage) skip(index uint64) error {
-	if s.Log.Has(s.Group, index) { // Otherwise it was in a hole, which has its own note.
-		kept, err := setAsideLost(s.Log, s.Group, index)
-		if err != nil {
-			return err
-		}
-		s.losses[kept] = []apitypes.SetAside{{File: kept}}
+// applyRemains applies the sound ops of a damaged entry, and names the messages of the others.
+func (s *Salvage) applyRemains(index uint64) error {
+	if err := s.beginTail(); err != nil || !s.Log.Has(s.Group, index) { // A hole has its own note.
+		return err
 	}
-	return s.beginTail()
+	kept, err := setAsideLost(s.Log, s.Group, index)
+	if err != nil {
+		return err
+	}
+	remains, err := s.Log.Remains(s.Group, index)
+	if err != nil {
+		return err
+	}
+	hit, err := s.tail.ApplyRemains(index, remains.Payload, remains, func() int64 { return s.timeAfter(index) }, &s.effects)
+	if err != nil {
+		return err
+	}
+	s.Streams.Apply(s.effects.Streams, index)
+	s.damaged = append(s.damaged, index)
+	for _, h := range hit.Holders {
+		s.Removed = append(s.Removed, queue.Removed{Queue: h.Queue, Why: figures.Damaged, N: h.Count})
+	}
+	losses := lossesOf(hit.Holders, kept)
+	if hit.HasUnknown || len(losses) == 0 {
+		losses = append(losses, apitypes.SetAside{File: kept})
+	}
+	return s.Notes.write(kept, s.Group, losses, rowsOf(hit.Holders, remains.Find)...)
+}
+
+// timeAfter returns a time for an entry that has lost its own. An earlier one could make its messages expire at once.
+func (s *Salvage) timeAfter(index uint64) int64 {
+	_, last, _ := s.Log.Bounds(s.Group)
+	for s.dated = max(s.dated, index+1); s.dated <= last.Index; s.dated++ {
+		var batch queue.Batch
+		if e, err := s.Log.ReadEntry(s.Group, s.dated, nil); err == nil && batch.Open(e.Payload) == nil && batch.Now > 0 {
+			return batch.Now
+		}
+	}
+	if s.Now == nil {
+		return s.State.Now()
+	}
+	return s.Now(s.State.Now())
 }
 
 // setAsideLost keeps the bytes of an entry that a start could not read, and returns their file.
@@ -147,21 +207,9 @@ func (s *Salvage) finish(end uint64) error {
 	if err := s.beginTail(); err != nil {
 		return err
 	}
-	var ops []byte
-	if holes := s.Log.Holes(); len(holes) > 0 {
-		// Nothing tells which hole had an entry. So the note goes beside the first hole's bytes.
-		kept := filepath.Join(s.Log.DamagedDirectory(), holes[0].Kept)
-		for refs := range s.State.References().Changed(queue.Examined{}, math.MaxUint64) {
-			if index := refs[0].Index; !s.Log.Has(s.Group, index) {
-				s.losses[kept] = append(s.losses[kept], lossesOf(queue.HoldersOf(s.State, queue.Damage{Index: index}), kept)...)
-				ops = queue.AppendDiscard(ops, queue.Damage{Index: index})
-			}
-		}
-	}
-	for kept, losses := range base.InKeyOrder(s.losses) {
-		if err := s.Notes.write(kept, s.Group, losses); err != nil {
-			return err
-		}
+	ops, err := s.discardsForHoles()
+	if err != nil {
+		return err
 	}
 	batch := queue.AppendSubmission(queue.AppendBatch(nil, s.State.Now()), 0, 0, ops)
 	if err := s.apply(log.Entry{Index: end - 1, Payload: batch}); err != nil {
@@ -173,6 +221,28 @@ func (s *Salvage) finish(end uint64) error {
 	}
 	s.tail.Finish(mqttstate.ProducerPrefix)
 	return s.Streams.Sync()
+}
+
+// discardsForHoles names the messages whose bodies were in a hole, and returns the ops that remove them.
+func (s *Salvage) discardsForHoles() (ops []byte, err error) {
+	holes := s.Log.Holes()
+	if len(holes) == 0 {
+		return nil, nil
+	}
+	var holders []queue.Holder
+	for refs := range s.State.References().Changed(queue.Examined{}, math.MaxUint64) {
+		if lost := (queue.Damage{Index: refs[0].Index}); !s.Log.Has(s.Group, lost.Index) {
+			holders = append(holders, queue.HoldersOf(s.State, lost)...)
+			ops = queue.AppendDiscard(ops, lost)
+		}
+	}
+	if len(holders) == 0 {
+		return ops, nil
+	}
+	// Nothing tells which hole had an entry. So the note goes beside the first hole's bytes.
+	kept := filepath.Join(s.Log.DamagedDirectory(), holes[0].Kept)
+	unknown := func(entry.Ref) (int, []byte) { return 0, nil }
+	return ops, s.Notes.write(kept, s.Group, lossesOf(holders, kept), rowsOf(holders, unknown)...)
 }
 
 // extend commits at least two empty entries in a new term, beyond all that the group may have lost of its end or its
