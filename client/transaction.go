@@ -53,8 +53,8 @@ func (d *Delivery) AckAndWait(ctx context.Context) error {
 // PublishAndAck publishes a delivery's results and acks the delivery, in one transaction of the broker. It returns nil
 // once a majority has stored both. The ack is never stored without the results.
 //
-// If this program fails during the call, the broker stores either both or neither. The results can still be stored
-// twice: if a broker fails during the call, or takes the message back. To rule that out, give each result a
+// A leader's failure only delays the call. But the results can be stored twice if the client loses its connection or its
+// broker during the call, or if the broker takes the message back. To rule that out, give each result a
 // DeduplicationKey that depends only on the delivery, and its queue a Deduplication.
 //
 // PublishAndAck waits until ctx ends, and at most for the producer's Timeout. It repeats nothing, and returns:

@@ -1,9 +1,12 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -156,6 +159,37 @@ func TestAStoredAckSurvivesItsLeader(t *testing.T) {
 	})
 	if d := next(t, c, "q"); string(d.Body) != "2" {
 		t.Errorf("BROKEN PROMISE: the next message is %s, want 2", d.Body)
+	}
+}
+
+// No queue deduplicates here, and the client's own broker lives.
+func TestResultsAreStoredOnceWhenALeaderDies(t *testing.T) {
+	t.Parallel()
+	cluster := mirrormqtest.StartCluster(t)
+	declare(t, dial(t, cluster.URL(), quick()), client.Queue{Name: "q"}, client.Queue{Name: "kept"}, client.Queue{Name: "other"})
+	leader := cluster.Leader("kept")
+	survivors := slices.DeleteFunc(cluster.Brokers(), func(b *mirrormqtest.Broker) bool { return b == leader })
+	c := dial(t, survivors[0].URL(), logged(t))
+	want := []string{"1", "2", "3", "4", "5", "6", "7", "8"}
+	publish(t, c, "q", want...)
+	p, begun := producer(t, c, client.ProducerConfig{}), make(chan struct{})
+	var once sync.Once
+	consume(t, c, "q", client.ConsumerConfig{Concurrency: 3}, func(ctx context.Context, d *client.Delivery) error {
+		once.Do(func() { close(begun) })
+		return p.PublishAndAck(ctx, d, result("kept", string(d.Body)), result("other", string(d.Body)))
+	})
+	await(t, begun, "the first transaction")
+	leader.Kill()
+	cluster.WaitIdle("q")
+	if stats := c.Stats(); stats.Reconnects > 0 {
+		t.Skipf("the machine is so busy that the client has lost its broker: %+v", stats)
+	}
+	for _, queue := range []string{"kept", "other"} {
+		all := take(t, c, queue)
+		slices.SortFunc(all, func(a, b client.Delivery) int { return bytes.Compare(a.Body, b.Body) })
+		if got := bodies(all); got != fmt.Sprint(want) {
+			t.Errorf("BROKEN PROMISE: %s holds %s, want %v", queue, got, want)
+		}
 	}
 }
 
