@@ -196,8 +196,8 @@ func (b *Broker) messagingConfig(limits sockets.Shares, memory int64) messaging.
 		Unique: b.layout.UniqueID, CallContext: b.life.CallContext, Leads: b.metadata.Leads, Enqueues: b.counters.Enqueues.Load,
 		IsLate: b.metadata.IsLate, Clients: b.eventExchange, Clock: b.clock, CatchUp: b.metadata.CatchUp, PublishTimeout: b.config.PublishTimeout,
 		Tap: &b.tap, Firehose: b.emitters.newFirehose(b.config.Name, b.config.FrameMax),
-		PausesMinority: b.config.pausesMinority(b.layout),
-		Replay:         histories.Replay, CopyToMissed: histories.CopyToMissed, AwaitAlarm: histories.AwaitAlarm,
+		PausesMinority: b.config.pausesMinority(b.layout), AbsentReplicas: b.cluster.AbsentReplicas,
+		Replay: histories.Replay, CopyToMissed: histories.CopyToMissed, AwaitAlarm: histories.AwaitAlarm,
 		Bound: b.subscriberBound(), IsNearWatermark: b.alarms.IsNearWatermark,
 	}
 }

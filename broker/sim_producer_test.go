@@ -103,7 +103,7 @@ func (c *simProducer) act() {
 		c.connect()
 	case len(c.unconfirmed) > 0 && s.now-c.progress > c.patience:
 		c.disconnect("nothing is confirmed")
-	case !s.calm && s.chance(200):
+	case !s.calm && s.chance(200), !s.calm && len(c.doubted) > 0 && s.chance(20):
 		c.disconnect("the connection breaks")
 	case !s.ending && len(c.unconfirmed) < c.window:
 		c.publish()

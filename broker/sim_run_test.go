@@ -97,8 +97,8 @@ func TestSimulatedProducersKeepWeakQuorumsThroughFailovers(t *testing.T) {
 				plan := drawWeakProducers(seed, weak)
 				s, hash := simulate(t, seed, plan, 30000)
 				s.report(hash)
-				if s.counts.doubted == 0 {
-					t.Error("no producer got a confirm before the commit")
+				if s.counts.doubted == 0 || s.counts.repeated == 0 {
+					t.Error("no producer has repeated a publish that was confirmed before its commit")
 				}
 			})
 		}

@@ -92,6 +92,7 @@ func (l *link) explain(cause error) error {
 		if reason := current.blockedFor(); reason != "" {
 			return fmt.Errorf("the broker blocks publishers: %s: %w", reason, cause)
 		}
+		return current.withMissingQuorum(cause)
 	}
 	return cause
 }

@@ -15,7 +15,7 @@ const (
 // nacked handles a nack for a message in flight. The message may be in its queue despite the nack,
 // for example if the broker could not reach the other copies in time. So an idempotent producer
 // retries with the same sequence number, and the broker stores the message only once. The message
-// fails only after repeated prompt nacks. REQUIRES: mu held.
+// fails only after repeated prompt nacks. REQUIRES: mu held, and the producer has a channel.
 func (p *Producer) nacked(r *pending, now time.Time) {
 	sent := r.since
 	if !r.again.IsZero() {
@@ -31,7 +31,7 @@ func (p *Producer) nacked(r *pending, now time.Time) {
 		p.finish(r, nil)
 	case p.config.NotIdempotent || r.nacks >= maxNacks:
 		p.client.counts.nacked.Add(1)
-		p.finish(r, ErrNacked)
+		p.finish(r, p.mu.channel.session.withMissingQuorum(ErrNacked))
 	case late:
 		r.again = now
 		p.mu.waiting.insert(r)

@@ -29,6 +29,8 @@ type ProducerConfig struct {
 	// NotIdempotent omits the producer's name and the sequence number from the headers, so a retry may
 	// duplicate a message.
 	NotIdempotent bool
+	// AckQuorum is the default of Message.AckQuorum. It raises the queues' ack quorum to "majority", "all" or a number.
+	AckQuorum string
 	// Window and WindowBytes bound the unconfirmed messages, in count (default 1000, at most 4000)
 	// and in body bytes (default 16 MiB). Publish blocks while the window is full.
 	Window      int
@@ -57,7 +59,7 @@ func (c ProducerConfig) validate() error {
 	if c.WindowBytes < 1 {
 		errs = append(errs, fmt.Errorf("client: WindowBytes %d: must be at least 1", c.WindowBytes))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, checkRaisedQuorum(c.AckQuorum))...)
 }
 
 // Producer publishes messages in order, and republishes the unconfirmed ones after a reconnect. It
@@ -273,6 +275,7 @@ func (p *Producer) giveUp() {
 // result later.
 func (p *Producer) accept(ctx context.Context, record *pending) error {
 	m := &record.message
+	setDefault(&m.AckQuorum, p.config.AckQuorum)
 	if err := m.validate(); err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ type session struct {
 
 	warned   chan struct{} // holds a token after the broker has said that it is partitioned
 	warnedAt atomic.Pointer[time.Time]
+	shortage atomic.Pointer[QuorumError] // the broker's last notice of missing brokers
 
 	mu struct {
 		sync.Mutex
@@ -99,6 +100,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 	}
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties[hearsPartitionProperty] = true
+	config.Properties[hearsQuorumProperty] = true
 	config.Properties[releaseOnCloseProperty] = true
 	config.Properties[duplicatesProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
@@ -125,6 +127,9 @@ func (s *session) watch(closed <-chan *amqp091.Error, blocked <-chan amqp091.Blo
 			}
 			if b.Reason == partitionMark {
 				s.noteWarning()
+				continue
+			}
+			if s.noteQuorum(b.Reason) {
 				continue
 			}
 			s.block(b)

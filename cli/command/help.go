@@ -20,7 +20,7 @@ var layouts = map[string]help.Layout{
 			"header", "content-type", "persistent", "priority", "expiration", "delay", "deliver-at", "deduplication-key",
 			"message-id", "correlation-id", "reply-to", "type", "app-id", "content-encoding",
 		}},
-		{Title: "Confirms", Flags: []string{"mandatory", "confirm", "window", "timeout"}},
+		{Title: "Confirms", Flags: []string{"mandatory", "confirm", "ack-quorum", "window", "timeout"}},
 	}},
 	"consume": {
 		First:  []string{"follow", "count", "output", "exec"},
@@ -31,7 +31,7 @@ var layouts = map[string]help.Layout{
 	"exchange declare": exchangeDeclareLayout,
 	"policy set": {Groups: []help.Group{
 		queueLimits, queueRetries, duplicates,
-		{Title: "Other settings", Flags: []string{"alternate", "consumer-timeout", "federation-upstream", "federation-upstream-set", "arg"}},
+		{Title: "Other settings", Flags: []string{"ack-quorum", "alternate", "consumer-timeout", "federation-upstream", "federation-upstream-set", "arg"}},
 	}},
 	"shovel add": {Groups: []help.Group{
 		{Title: "Source", Flags: []string{"from-queue", "from-exchange", "from-key", "from", "from-password-file"}},

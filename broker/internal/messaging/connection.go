@@ -38,8 +38,9 @@ type Connection struct {
 	quota     quota            // the connection's place within the limits
 
 	// All goroutines share these parts, under the outbox's lock.
-	outbox    output      // the ordered output
-	inFlight  inFlight    // the submissions that wait for their groups
+	outbox    output   // the ordered output
+	inFlight  inFlight // the submissions that wait for their groups
+	quorums   quorumWatch
 	consumers consumerSet // the consumers, and their deliveries
 	alarm     clientAlarm // whether an alarm blocks the client
 	counters  counters    // the figures
@@ -74,9 +75,10 @@ func (s *Service) newConnection(client Client, peer Peer) *Connection {
 	c.supervisor.timeouts.Init(&c.supervisor)
 	c.quota = quota{service: s, client: info, channels: &c.channels, consumers: &c.consumers}
 	c.cpu = readerSlot{stalls: &c.stalls, slot: slots.Slot{Of: s.slots}}
+	c.quorums = quorumWatch{service: s, client: info, peer: peer, outbox: out, life: &c.life}
 	c.submitter = submitter{
 		service: s, outbox: out, inFlight: &c.inFlight, counters: &c.counters, cpu: &c.cpu, tally: &c.tally, verifier: &c.verifier,
-		consumers: &c.consumers, cancelled: c.supervisor.consumerCancelled,
+		consumers: &c.consumers, cancelled: c.supervisor.consumerCancelled, quorums: &c.quorums,
 	}
 	c.producers = producers{client: info}
 	c.access = access.Checker{

@@ -122,6 +122,7 @@
 //	supervisor        ends overdue consumers, and those whose queues are deleted
 //	stalls            notices that the client hangs up while its socket is not read
 //	holding           the memory of unfinished messages and transactions
+//	quorumWatch       the missing brokers that hold up publishes
 //	exclusiveQueues   whether queues end with the connection
 //
 // A part points only to the parts that it needs. These are the main arrows:

@@ -84,6 +84,8 @@ type Config struct {
 	CallContext boundContext
 	// IsLate reports whether changes of the topology don't wait for this broker, because it is sick. It may be nil.
 	IsLate func() bool
+	// AbsentReplicas returns the brokers that have a replica of a group, but store nothing now. It may be nil.
+	AbsentReplicas func(entry.GroupID) []string
 }
 
 // churn counts the connections and channels that were opened and closed since the broker started, and the slow subscribers.

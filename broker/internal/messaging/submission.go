@@ -50,6 +50,7 @@ func (b *groupBuffer) submit(s *submission, slot *slots.Slot, counted *tally) {
 	} else {
 		b.lingering.Store(nil)
 	}
+	b.submitter.quorums.begin(s)
 	b.group.Submit(&s.Submission)
 }
 
@@ -148,6 +149,7 @@ func (s *submission) awaitOtherBrokers(o *raftgroup.Outcome) error {
 // ranges 1-2, 3 and 4-5, and marks the second as refused.
 func (s *submission) answer(o raftgroup.Outcome) {
 	from := s.buffer.submitter
+	from.quorums.end(s, &o)
 	if o.Gone {
 		o.Ops = withoutQueues(s.confirms)
 	}

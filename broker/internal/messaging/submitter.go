@@ -25,6 +25,7 @@ type submitter struct {
 	service   *Service
 	outbox    *output
 	inFlight  *inFlight
+	quorums   *quorumWatch
 	counters  *counters
 	cpu       *readerSlot
 	tally     *tally

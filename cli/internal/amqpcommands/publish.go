@@ -80,6 +80,7 @@ Examples:
 				Usage: "stop at a full queue, even if it would drop its oldest messages; needs MirrorMQ 0.8.0",
 			},
 			&cli.BoolFlag{Name: "confirm", Value: true, Usage: "count the broker's confirms, and fail on a nack (--confirm=false: do neither)"},
+			&cli.StringFlag{Name: "ack-quorum", Usage: "raise the queue's ack quorum to `QUORUM`: a number, majority or all"},
 			&cli.IntFlag{Name: "window", Value: 200, Usage: "allow `N` unconfirmed messages at a time, up to 4000"},
 			&cli.DurationFlag{Name: "timeout", Value: 30 * time.Second, Usage: "give up after `TIME` without a confirm; 0 waits forever"},
 			&cli.BoolFlag{Name: "quiet", Aliases: []string{"q"}, Usage: "print neither progress nor a summary"},
@@ -146,6 +147,9 @@ func (p *publisher) publishAll(c *cli.Context, to destination, from source, tota
 			}
 			ui.WarnOfBlanks(c, to.key)
 		}
+		if err := p.checkAckQuorum(c, to); err != nil {
+			return err
+		}
 		bar := ui.StartProgress(c.App.ErrWriter, !c.Bool("quiet") && !typed, ui.MessagesLine(total, &p.settled, &p.sent))
 		started := time.Now()
 		stop := p.watchStalls(c)
@@ -202,7 +206,9 @@ func newPublisher(c *cli.Context) (*publisher, error) {
 	case c.IsSet("count") && c.Int("count") < 1:
 		return nil, exit.Usagef("--count %d: must be at least 1", c.Int("count"))
 	}
-	return p, nil
+	var err error
+	p.quorum, err = readAckQuorum(c)
+	return p, err
 }
 
 // readTemplate reads the flags for the messages' properties.
@@ -236,7 +242,9 @@ func headerFlags(c *cli.Context) (client.Headers, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, pair := range [][2]string{{"delay", "x-delay"}, {"deliver-at", "x-opt-delivery-time"}, {"deduplication-key", "x-deduplication-header"}} {
+	for _, pair := range [][2]string{
+		{"delay", "x-delay"}, {"deliver-at", "x-opt-delivery-time"}, {"deduplication-key", "x-deduplication-header"}, {"ack-quorum", "x-ack-quorum"},
+	} {
 		flag, header := pair[0], pair[1]
 		if _, has := headers[header]; has && c.IsSet(flag) {
 			return nil, exit.Usagef("--%s and --header %s set the same thing: give one of them", flag, header)

@@ -64,6 +64,9 @@ type publisher struct {
 	window  int
 	rate    float64       // messages per second; 0 means no limit
 	timeout time.Duration // maximum wait for a confirm; 0 means no limit
+	quorum  string        // the value of --ack-quorum, or ""
+
+	producer atomic.Pointer[client.Producer] // nil until publisher.run has made it
 
 	sent    atomic.Int64
 	settled atomic.Int64 // acked, nacked or returned
@@ -85,10 +88,14 @@ func (p *publisher) run(ctx context.Context, c *client.Client, from source) erro
 	if p.timeout == 0 {
 		config.Timeout = -1
 	}
+	if !isLeaderOnly(p.quorum) { // That one raises no quorum.
+		config.AckQuorum = p.quorum
+	}
 	producer, err := c.NewProducer(ctx, config)
 	if err != nil {
 		return err
 	}
+	p.producer.Store(producer)
 	// Cancelling stops only the publishing. publisher.settle still waits for the pending confirms.
 	sending, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -109,13 +116,22 @@ func (p *publisher) watchStalls(c *cli.Context) (stop func()) {
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		ticks := time.Tick(stallTime)
+		toldOfQuorum := int64(-1)
 		for sent, settled, asked := int64(0), int64(0), int64(-1); ; sent, settled = p.sent.Load(), p.settled.Load() {
 			select {
 			case <-ticks:
 			case <-ctx.Done():
 				return
 			}
-			if sent <= settled || p.settled.Load() != settled || asked == settled {
+			if sent <= settled || p.settled.Load() != settled {
+				continue
+			}
+			// The broker needs a while to miss a silent one, so look at each tick.
+			if missing := p.producer.Load().MissingQuorum(); missing != nil && toldOfQuorum != settled {
+				toldOfQuorum = settled
+				p.tell("%v; still waiting for a confirm", missing)
+			}
+			if asked == settled {
 				continue
 			}
 			asked = settled
@@ -210,10 +226,13 @@ func (p *publisher) settle(ctx context.Context, pending <-chan unconfirmed, stop
 
 // count counts a message that was confirmed, nacked or returned. It returns an error for any other result.
 func (p *publisher) count(result error) error {
+	missing, lacksQuorum := errors.AsType[*client.QuorumError](result)
 	switch returned, isReturned := errors.AsType[*client.UnroutableError](result); {
 	case result == nil:
 	case isReturned:
 		p.returned(returned)
+	case lacksQuorum && errors.Is(result, client.ErrTimeout):
+		return exit.Errorf(exit.Timeout, "bring the broker back, or choose a lower ack quorum: see mirrormq status", "no confirm for %v: %w", p.timeout, missing)
 	case errors.Is(result, client.ErrTimeout):
 		return exit.Guessf(exit.Timeout, "the broker is overloaded, blocked by an alarm, or has lost its majority: see mirrormq status",
 			"no confirm for %v", p.timeout)

@@ -98,6 +98,7 @@ func declareQueue(c *cli.Context, name string) error {
 			return err
 		}
 		ui.WarnOfBlanks(c, name)
+		tellAckQuorum(c, s.vhost, q.Name)
 		return ui.Report(c, queueResult{q.Name, s.vhost, q.Messages, q.Consumers},
 			"queue %q: %s, %s", q.Name, ui.Plural(q.Messages, "message"), ui.Plural(q.Consumers, "consumer"))
 	})

@@ -82,6 +82,11 @@ func (q *shownQueue) printState(out *ui.Lines) {
 		{"size", counted(&q.Queue, bytesize.Format(int64(q.Bytes)))},
 		{"published", ui.Thousands(q.Stats().Publish.Total)},
 	}
+	for _, text := range []string{q.AckQuorum, q.AckQuorumNote, q.AckQuorumShortage} {
+		if text != "" {
+			rows = append(rows, []string{textIf(text == q.AckQuorum, "ack quorum"), text})
+		}
+	}
 	if q.QueueStream != nil {
 		rows = append(rows, []string{"first offset", fmt.Sprint(q.First)}, []string{"next offset", fmt.Sprint(q.Next)}, []string{"segments", ui.Thousands(q.Segments)})
 	}

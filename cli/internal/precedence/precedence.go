@@ -24,7 +24,7 @@ const ReplaceHint = `replace the queue: see "Raise a limit or a TTL" under "Queu
 // PolicyWins reports whether a policy's value for a key applies to a queue of the given type, although the queue
 // has declared another value. Numbers are written in digits. It follows topology.Queue.Argument.
 func PolicyWins(queueType, key, declared, set string) bool {
-	if queueType == "stream" || key == "delayed-retry-type" || (key == "overflow" && queueType == "quorum") {
+	if queueType == "stream" || key == "delayed-retry-type" || key == "ack-quorum" || (key == "overflow" && queueType == "quorum") {
 		return true
 	}
 	m, declaredErr := strconv.ParseInt(declared, 10, 64)
@@ -51,6 +51,7 @@ type object struct {
 	Operator  string `json:"operator_policy"`
 	Arguments values `json:"arguments"`
 	Effective values `json:"effective_policy_definition"`
+	Note      string `json:"ack_quorum_note"`
 }
 
 // Warnings asks the broker which of the policy's queues and exchanges keep another value than the policy sets. It
@@ -65,6 +66,9 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 		objects, err := p.objects(ctx, a, noun, definition)
 		if err != nil {
 			return nil, err
+		}
+		if definition["ack-quorum"] != nil || definition["overflow"] != nil {
+			lines = append(lines, quorumNotes(objects)...)
 		}
 		for _, key := range slices.Sorted(maps.Keys(definition)) {
 			byArgument, byOperator := losers(objects, noun, key, string(definition[key]))
@@ -89,7 +93,7 @@ func (p Policy) objects(ctx context.Context, a *api.Client, noun string, definit
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(definition)), func(key string) bool { return argumentOf(noun, key) != "" }) {
 		return nil, nil
 	}
-	const query = "?disable_stats=true&columns=name,type,policy,operator_policy,arguments,effective_policy_definition"
+	const query = "?disable_stats=true&columns=name,type,policy,operator_policy,arguments,effective_policy_definition,ack_quorum_note"
 	err := a.Get(ctx, noun+"s/"+url.PathEscape(p.Vhost)+query, &list)
 	return slices.DeleteFunc(list, func(o object) bool {
 		if p.Operator {
@@ -97,6 +101,20 @@ func (p Policy) objects(ctx context.Context, a *api.Client, noun string, definit
 		}
 		return o.Policy != p.Name
 	}), err
+}
+
+// quorumNotes returns a line for each reason why publishes to some of the queues wait for more than the selected quorum.
+func quorumNotes(queues []object) (lines []string) {
+	byNote := map[string][]string{}
+	for _, q := range queues {
+		if q.Note != "" {
+			byNote[q.Note] = append(byNote[q.Note], ui.PrintableName(q.Name))
+		}
+	}
+	for _, note := range slices.Sorted(maps.Keys(byNote)) {
+		lines = append(lines, fmt.Sprintf("the ack quorum of %s: %s", describe(catalogue.Queue, byNote[note]), note))
+	}
+	return lines
 }
 
 // argumentOf returns the argument of a queue or an exchange that has the same effect as a policy's key, or "".

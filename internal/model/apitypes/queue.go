@@ -60,7 +60,12 @@ type Queue struct {
 	AttentionDetails *[]Attention `json:"attention_details,omitempty"`
 
 	// MirrorMQ extensions:
-	AckQuorum string   `json:"ack_quorum,omitempty"`
+	// AckQuorum is the quorum in force, and is absent for a queue in memory. AckQuorumNote says why it is not the selected
+	// one, or which publishes wait for more. AckQuorumShortage names the missing brokers while it can't be reached.
+	AckQuorum         string `json:"ack_quorum,omitempty"`
+	AckQuorumNote     string `json:"ack_quorum_note,omitempty"`
+	AckQuorumShortage string `json:"ack_quorum_shortage,omitempty"`
+
 	Group     uint32   `json:"group"`
 	OldestAge int64    `json:"oldest_message_age"`  // in ms; 0 if the queue is empty
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator

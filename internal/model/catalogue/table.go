@@ -154,8 +154,9 @@ func features() []Argument {
 		Flag: "retry-multiplier", Usage: "each retry multiplies the wait by `N`",
 	}, {
 		Name: "x-ack-quorum", Classic: Compared, Quorum: Compared, Stream: Compared, Kind: Text, Traits: AckQuorum,
-		Choices: []string{"majority", "all", "leader"},
-		Title:   "Ack quorum", Help: "A publish is confirmed once these replicas have it: majority, all, leader or a number.",
+		Choices:   []string{"majority", "all", "leader"},
+		PolicyKey: "ack-quorum", OperatorPolicy: true, PolicyRefusal: notValid + "ack quorum: use leader, majority, all or a number",
+		Title: "Ack quorum", Help: "A publish is confirmed once these replicas have it: majority, all, leader or a number.",
 		Flag: "ack-quorum", Usage: "confirm publishes at `QUORUM`: leader, a number, majority or all",
 	}, {
 		Name: "x-group-header", Classic: Taken, Quorum: Taken, Kind: Text, Traits: Warned | OnceIgnored | HeaderName,

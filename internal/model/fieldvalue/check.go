@@ -48,6 +48,9 @@ func SuitsPolicy(a *catalogue.Argument, v any) bool {
 		return true
 	case a.Has(catalogue.HeaderName):
 		return isHeaderName(v)
+	case a.Has(catalogue.AckQuorum):
+		_, ok := AckQuorum(v)
+		return ok
 	case a.Kind == catalogue.Milliseconds: // In a policy, RabbitMQ accepts times above a.Max.
 		n, ok := amqp.Integer(v)
 		return ok && n >= a.Min

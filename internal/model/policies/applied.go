@@ -77,6 +77,8 @@ func (a *Applied) Argument(queueType, name string, own any) any {
 		return ofPolicy
 	case name == "x-overflow" && a.overrules && queueType == "quorum":
 		return ofPolicy
+	case name == "x-ack-quorum": // Otherwise nothing could change a declared quorum.
+		return ofPolicy
 	}
 	return smaller(own, ofPolicy) // For values that are not numbers, smaller returns own.
 }

@@ -130,6 +130,31 @@ func CheckAckQuorum(q *Queue, replicas int) *amqp.Error {
 	return nil
 }
 
+// SelectedAckQuorum returns the ack quorum that a policy or the declaration gives the queue, in the form of
+// fieldvalue.AckQuorum. It returns "" for the broker's default.
+func (q *Queue) SelectedAckQuorum() string {
+	if selected := q.Argument("x-ack-quorum"); selected != nil {
+		if quorum, isValid := fieldvalue.AckQuorum(selected); isValid {
+			return quorum
+		}
+	}
+	return q.AckQuorum
+}
+
+// CheckQuorumSetting says why this cluster can't keep the ack quorum in a policy's definition, or returns "".
+func CheckQuorumSetting(s *State, definition amqp.Table) string {
+	quorum, isSet := fieldvalue.AckQuorum(definition["ack-quorum"])
+	n, _ := strconv.Atoi(quorum)
+	switch {
+	case !isSet:
+	case s.formatLevel < QuorumPolicyLevel:
+		return fmt.Sprintf("ack-quorum needs format level %d: upgrade all brokers first", QuorumPolicyLevel)
+	case s.members != nil && n > s.members.HighestQuorum():
+		return fmt.Sprintf("ack-quorum %d is above the cluster's limit of %d replicas", n, s.members.HighestQuorum())
+	}
+	return ""
+}
+
 // CheckConsumeArguments validates the arguments of basic.consume. It returns nil or RabbitMQ's 406.
 func CheckConsumeArguments(q *Queue, arguments amqp.Table) *amqp.Error {
 	if len(arguments) == 0 {

@@ -85,3 +85,17 @@ func TestBrokerAcceptsExactlyTheValuesOfTheCatalogue(t *testing.T) {
 		}
 	}
 }
+
+// Release 0.7.0 would ignore the key, and confirm at the former quorum.
+func TestAPolicySetsTheAckQuorumOnlyOnceAllBrokersKnowTheKey(t *testing.T) {
+	for level, isRefused := range map[uint64]bool{QuorumPolicyLevel - 1: true, QuorumPolicyLevel: false} {
+		s := New()
+		s.formatLevel = level
+		if problem := CheckQuorumSetting(s, amqp.Table{"ack-quorum": "all"}); (problem != "") != isRefused {
+			t.Errorf("at level %d the problem is %q, want a refusal: %t", level, problem, isRefused)
+		}
+		if problem := CheckQuorumSetting(s, amqp.Table{"max-length": int64(1)}); problem != "" {
+			t.Errorf("at level %d another key is refused: %s", level, problem)
+		}
+	}
+}

@@ -55,6 +55,9 @@ const StoreLevel = 8
 // RisingOffsetLevel is the format level from which a named reader's offset may have queue.KnownTurn.OnlyRises.
 const RisingOffsetLevel = 8
 
+// QuorumPolicyLevel is the format level from which a policy may set the ack quorum. Earlier releases ignore that key.
+const QuorumPolicyLevel = 8
+
 // LimitRuleLevel is the format level from which an enqueue may have a queue.LimitRule.
 const LimitRuleLevel = 8
 

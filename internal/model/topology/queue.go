@@ -47,7 +47,7 @@ type Queue struct {
 	Arguments amqp.Table
 	// Type is "classic", "quorum" or "stream".
 	Type string
-	// AckQuorum is the x-ack-quorum argument, "" for the broker's default.
+	// AckQuorum is the x-ack-quorum argument, "" for the broker's default. See SelectedAckQuorum.
 	AckQuorum string
 
 	// This pointer holds the policies that apply now. Each step of a relocation makes a new Queue record. All

@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -20,7 +21,7 @@ type policyHandlers struct {
 
 type policySource interface {
 	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
-	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlerpreparePolicy.
+	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlers.preparePolicy.
 	PolicyLosses(p policies.Policy) ([]apitypes.PolicyLoss, error)
 }
 
@@ -145,8 +146,9 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p polici
 }
 
 // preparePolicy validates a policy, and gives it the current rules.
-func preparePolicy(p *policies.Policy) error {
-	if problem := policies.Check(p); problem != "" {
+func (s *policyHandlers) preparePolicy(p *policies.Policy) error {
+	keeps := read(s.topology, func(now *topology.State) string { return topology.CheckQuorumSetting(now, p.Definition) })
+	if problem := cmp.Or(policies.Check(p), keeps); problem != "" {
 		return apitypes.Invalid("%s", invalid(problem))
 	}
 	p.Revise()
@@ -155,7 +157,7 @@ func preparePolicy(p *policies.Policy) error {
 
 // keepPolicy creates or replaces a policy.
 func (s *policyHandlers) keepPolicy(ctx context.Context, p policies.Policy) (created bool, err error) {
-	if err := preparePolicy(&p); err != nil {
+	if err := s.preparePolicy(&p); err != nil {
 		return false, err
 	}
 	ops, err := topology.AppendPutPolicy(nil, &p)
@@ -183,7 +185,7 @@ func (s *policyHandlers) policyLosses(w http.ResponseWriter, r *http.Request, at
 		return
 	}
 	if len(p.Definition) > 0 { // A policy without a definition stands for its deletion.
-		if err := preparePolicy(&p); err != nil {
+		if err := s.preparePolicy(&p); err != nil {
 			writeFailure(w, err)
 			return
 		}

@@ -38,6 +38,10 @@ func (s *local) asUser(w http.ResponseWriter, r *http.Request, user, vhost strin
 	defer cancel()
 	var refusal *amqp.Error
 	if err := s.broker.AsClient(ctx, login, do); errors.As(err, &refusal) && ctx.Err() == nil {
+		if lacking, is := errors.AsType[*inprocess.QuorumError](err); is {
+			refusal = new(*refusal)
+			refusal.Text += "; " + lacking.Shortage
+		}
 		answerRefusal(w, refusal)
 		return false
 	} else if err != nil {
@@ -64,6 +68,8 @@ func (s *local) answerFailure(ctx context.Context, w http.ResponseWriter, err er
 	} else if alarm := s.alarm(); alarm != "" {
 		reason += "; publishers have to wait: " + alarm
 		kind = amqp.KindAlarm
+	} else if lacking, is := errors.AsType[*inprocess.QuorumError](err); is {
+		reason += "; " + lacking.Shortage
 	}
 	writeErrorOfKind(w, http.StatusServiceUnavailable, "not_done", reason, kind)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -198,7 +199,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		byGroup[q.Group] = append(byGroup[q.Group], i)
 		queues[i] = apitypes.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete,
-			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum, Group: uint32(q.Group), BrokenExchange: s.brokenExchange(q),
+			Arguments: q.Arguments, Type: q.Type, Group: uint32(q.Group), BrokenExchange: s.brokenExchange(q),
 		}
 		if applied := q.Policies(); applied != nil {
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
@@ -211,17 +212,23 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		}
 	}
 	living := s.Membership.Peers.Living()
+	quorums := queueargs.NewAckQuorums(s.Layout.PresentReplicas(), s.AckQuorum)
 	var asking sync.WaitGroup
 	for id, indexes := range byGroup {
 		leader, members := s.Home(id)
 		members = slices.Clone(members) // The group's queues share this copy.
 		state := stateOf(leader, members, living)
 		online := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(living, name) })
+		absent := s.Membership.AbsentReplicas(id)
 		ids := make([]entry.QueueID, len(indexes))
 		for i, index := range indexes {
 			ids[i] = records[index].ID
 			q := &queues[index]
 			q.Node, q.State, q.Members, q.Online = leader, state, members, online
+			if record := records[index]; !record.InMemory() {
+				q.AckQuorum, q.AckQuorumNote = quorums.Describe(record)
+				q.AckQuorumShortage = quorums.Shortage(quorums.OfQueue(record), absent)
+			}
 		}
 		asking.Go(func() {
 			counts, term := count(id, ids)

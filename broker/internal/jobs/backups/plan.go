@@ -111,6 +111,11 @@ func compare(wanted, now *topology.State, by string) *plan {
 		}
 		return fmt.Sprintf("policy %q in vhost %q has a different definition", one.Name, one.Vhost)
 	})
+	for _, one := range p.policies {
+		if one.Definition["ack-quorum"] != nil && now.FormatLevel() < topology.QuorumPolicyLevel {
+			p.conflict("policy %q in vhost %q: %s", one.Name, one.Vhost, topology.CheckQuorumSetting(now, one.Definition))
+		}
+	}
 	p.compareUsers(wanted, now, by)
 	p.compareRules(wanted, now, by)
 	p.findFull(now)

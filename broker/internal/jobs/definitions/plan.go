@@ -162,6 +162,9 @@ func (p *plan) planPolicies(d *File) error {
 		if p.keep(there[wanted.Key()].SameAs(wanted)) {
 			return nil
 		}
+		if problem := topology.CheckQuorumSetting(p.now, wanted.Definition); problem != "" {
+			return errors.New(problem)
+		}
 		wanted.Revise()
 		there[wanted.Key()] = wanted // If the file has the same policy twice, the last one wins.
 		if without := wanted.WithoutEffect(); without != "" {

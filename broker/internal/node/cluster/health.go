@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/health"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 )
 
 // This file connects package health with the other parts.
@@ -56,6 +58,18 @@ func (c *Cluster) takeReport(from string, datagram []byte) (rest []byte) {
 // takesNoEntries reports whether this broker drops what the leaders send to its replicas.
 func (c *Cluster) takesNoEntries() bool {
 	return c.Health.SitsOut(c.Layout.Self()) || c.Sites.isFullStandby()
+}
+
+// AbsentReplicas returns the brokers that have a replica of a group, but store nothing now: they are unreachable,
+// stalled, or sit out.
+func (c *Cluster) AbsentReplicas(g entry.GroupID) (absent []string) {
+	working := c.Peers.Working()
+	for _, name := range c.Layout.BrokersOf(g) {
+		if !slices.Contains(working, name) || c.Health.SitsOut(name) {
+			absent = append(absent, name)
+		}
+	}
+	return absent
 }
 
 // patient implements health.Broker.

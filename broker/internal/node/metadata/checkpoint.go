@@ -57,7 +57,7 @@ func (r *replica) adopt(state *topology.State) {
 	r.jobs.discarder.Discard(deleted, emptiedVhosts(old, state))
 	r.applied.Notify()
 	r.mu.Unlock()
-	r.quorums.change(added, deleted) // Update the ack quorums that are in use in each group.
+	r.quorums.change(state.Registry().All(), deleted) // Update the ack quorums that are in use in each group.
 	r.relocated(state.Applied(), relocatedBetween(old, state))
 	r.jobs.flushes.forget(deleted)
 	// outdateRoutes has raised the version once, so that connections check their cached routes. But r.relocated may

@@ -194,14 +194,16 @@ func (r *replica) changeState(term, index uint64, payload []byte, fx *topology.E
 // updateQueues passes an entry's effects on queues and routes to the jobs. It skips two of them while the replica
 // catches up after a start: see isCurrent.
 func (r *replica) updateQueues(index uint64, fx *topology.Effects) {
+	r.quorums.change(fx.QueuesAdded, nil)
+	r.quorums.change(fx.QueuesConfigured, nil)
 	r.relocated(index, fx.QueuesRelocated)
+	r.quorums.change(nil, fx.QueuesDeleted)
 	r.jobs.flushes.forget(fx.QueuesDeleted)
 	// HistoriesBound lists the queues with the recent messages of the exchanges that have got a new binding.
 	if len(fx.HistoriesBound) > 0 && r.isCurrent() {
 		r.jobs.histories.bound(index, fx.HistoriesBound)
 	}
 	if fx.Changed {
-		r.quorums.change(fx.QueuesAdded, fx.QueuesDeleted)
 		r.version.Add(1) // outdateRoutes explains this second rise.
 	}
 	// QueuesConfigured lists the queues whose policies may have changed.
@@ -260,13 +262,11 @@ func (r *replica) relocated(index uint64, queues []topology.RelocatedQueue) {
 	if len(queues) == 0 {
 		return
 	}
-	var before, now []*topology.Queue
+	var now []*topology.Queue
 	for _, q := range queues {
-		before, now = append(before, q.Before), append(now, q.Now)
+		now = append(now, q.Now)
 	}
-	// Ack quorums are counted by group, and a queue's group may have changed. So count the new records as added queues,
-	// and the old records as deleted ones.
-	r.quorums.change(now, before)
+	r.quorums.change(now, nil) // Ack quorums are counted by group, and a queue's group may have changed.
 	r.jobs.flushes.follow(queues)
 	queues = slices.Clone(queues) // The caller's topology.Effects reuses this slice.
 	r.jobs.flushes.start(index, func(count uint64) { r.jobs.flushes.flush(count, queues) })

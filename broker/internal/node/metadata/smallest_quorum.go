@@ -14,56 +14,72 @@ import (
 // majority of the replicas (see package elect). For example, with 5 replicas and a quorum of 2, only a comparison
 // of 4 logs is sure to find each confirmed message. A quorum of 1 doesn't count, because it promises nothing once
 // the leader is lost.
+//
+// A queue counts with the smallest such quorum that it has had since this broker started. When a policy raises the
+// quorum, messages that were confirmed at the former one may still be uncommitted.
 type smallestQuorums struct {
-	// counts holds the number of queues by group and ack quorum. The topology's loop owns this map.
-	counts map[entry.GroupID]map[int]int
+	// The topology's loop owns these maps. They hold each queue that counts, and the number of queues for each use.
+	uses   map[entry.QueueID]quorumUse
+	counts map[quorumUse]int
 	// smallest is rebuilt whenever counts changes. Any goroutine may read smallest.
 	smallest atomic.Pointer[map[entry.GroupID]int]
 }
 
+type quorumUse struct {
+	group  entry.GroupID
+	quorum int
+}
+
 func (u *smallestQuorums) open(state *topology.State) {
-	u.counts = make(map[entry.GroupID]map[int]int)
+	u.uses, u.counts = make(map[entry.QueueID]quorumUse), make(map[quorumUse]int)
 	u.smallest.Store(new(map[entry.GroupID]int))
 	u.change(state.Registry().All(), nil)
 }
 
-// change accounts for added and deleted queues. Called on the topology's loop. It costs O(1) per
-// queue, plus O(quorums in use) if any of the queues has a numeric quorum.
-func (u *smallestQuorums) change(added, deleted []*topology.Queue) {
+// change takes the queues that are new or may have another group or quorum, and those that are deleted. Called on the
+// topology's loop. It costs O(1) per queue, plus O(quorums in use) if any of the queues has a numeric quorum.
+func (u *smallestQuorums) change(present, deleted []*topology.Queue) {
 	changed := false
-	count := func(q *topology.Queue, by int) {
-		n, err := strconv.Atoi(q.AckQuorum)
-		// Skip a quorum that is no number above 1, and a queue in memory, whose group has no elections.
-		if err != nil || n <= 1 || q.Group >= entry.Volatile {
-			return
+	for _, q := range present {
+		n := u.uses[q.ID].quorum
+		if selected, err := strconv.Atoi(q.SelectedAckQuorum()); err == nil && selected > 1 && (n == 0 || selected < n) {
+			n = selected
 		}
-		if u.counts[q.Group] == nil {
-			u.counts[q.Group] = make(map[int]int)
+		if n == 0 || q.Group >= entry.Volatile { // A group in memory has no elections.
+			continue
 		}
-		u.counts[q.Group][n] += by
-		if u.counts[q.Group][n] <= 0 {
-			delete(u.counts[q.Group], n)
-		}
+		u.forget(q.ID)
+		u.uses[q.ID] = quorumUse{q.Group, n}
+		u.counts[u.uses[q.ID]]++
 		changed = true
 	}
-	for _, q := range added {
-		count(q, 1)
-	}
 	for _, q := range deleted {
-		count(q, -1)
+		changed = u.forget(q.ID) || changed
 	}
 	if !changed {
 		return
 	}
 	smallest := make(map[entry.GroupID]int)
-	for g, numbers := range u.counts {
-		for n := range numbers {
-			if smallest[g] == 0 || n < smallest[g] {
-				smallest[g] = n
-			}
+	for use := range u.counts {
+		if smallest[use.group] == 0 || use.quorum < smallest[use.group] {
+			smallest[use.group] = use.quorum
 		}
 	}
 	u.smallest.Store(&smallest)
+}
+
+// forget reports whether the queue has counted.
+func (u *smallestQuorums) forget(q entry.QueueID) bool {
+	use, counted := u.uses[q]
+	if !counted {
+		return false
+	}
+	delete(u.uses, q)
+	u.counts[use]--
+	if u.counts[use] == 0 {
+		delete(u.counts, use)
+	}
+	return true
 }
 
 // of returns the smallest numeric quorum in use in a group, or 0.

@@ -1,6 +1,8 @@
 package amqp10server
 
 import (
+	"cmp"
+
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -16,7 +18,8 @@ func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 }
 
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
-	why := faultf(ofLink, "resource-limit-exceeded", "a queue is full, is deleted, or has had no leader in time: send the message again")
+	cause := cmp.Or(s.conn.QuorumShortage(), "a queue is full, is deleted, or has had no leader in time")
+	why := faultf(ofLink, "resource-limit-exceeded", "%s: send the message again", cause)
 	return s.answer(dst, tag, false, amqp10.Rejected, why)
 }
 

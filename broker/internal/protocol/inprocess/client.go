@@ -25,6 +25,15 @@ import (
 var ErrNotConfirmed = amqp.PreconditionFailed("the message is not confirmed: a queue is full, or has had no leader in time; other queues may have the message").
 	OfKind(apitypes.KindNotConfirmed)
 
+// QuorumError wraps the error of a publish whose ack quorum lacks brokers.
+type QuorumError struct {
+	Shortage string // names those brokers
+	Err      error
+}
+
+func (e *QuorumError) Error() string { return e.Err.Error() + "; " + e.Shortage }
+func (e *QuorumError) Unwrap() error { return e.Err }
+
 // Login says who the client is. The caller has already authenticated the user.
 type Login struct {
 	User, Vhost string
@@ -225,6 +234,9 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 	if err == nil && answer != yes {
 		err = ErrNotConfirmed
 		c.fail(err)
+	}
+	if shortage := c.conn.QuorumShortage(); err != nil && shortage != "" {
+		err = &QuorumError{Shortage: shortage, Err: err}
 	}
 	return answer == yes && !c.out.returned, err
 }

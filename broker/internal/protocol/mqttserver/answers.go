@@ -45,6 +45,14 @@ type answers struct {
 
 var errNotStored = mqtt.Errorf(mqtt.QuotaExceeded, "a message may not be stored: a queue is full, or has had no leader in time")
 
+// whyNotStored returns errNotStored, or a like error that names the brokers which an ack quorum lacks.
+func whyNotStored(shortage string) *mqtt.Error {
+	if shortage != "" {
+		return mqtt.Errorf(errNotStored.Reason, "a message may not be stored: %s", shortage)
+	}
+	return errNotStored
+}
+
 // appendAnswers notes that the queues have confirmed the publish with this tag (isConfirm), or have nacked it. With
 // "multiple", that holds for all earlier publishes too. It then appends each answer whose turn has come, oldest first.
 //
@@ -58,7 +66,7 @@ func (ch *channel) appendAnswers(dst []byte, tag uint64, multiple, isConfirm boo
 	s.due.TakeInOrder(tag, multiple, isConfirm, func(a answer, isStored bool) (answered bool) {
 		if !s.broken && !isStored && !ch.mayRefuse(a) {
 			s.broken = true
-			go c.fail(errNotStored)
+			go c.fail(whyNotStored(c.QuorumShortage()))
 		}
 		if s.broken {
 			// The answer stays in s.due. Otherwise answerRepeated would take the message for answered, and could

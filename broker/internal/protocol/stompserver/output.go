@@ -113,7 +113,10 @@ func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
 	c := s.ch.conn
 	c.receipts.Take(tag, false, func(r receipt) {
-		const detail = "A queue is full, or has had no leader in time, or the route has changed. The message may be lost: send it again"
+		detail := "A queue is full, or has had no leader in time, or the route has changed. The message may be lost: send it again"
+		if shortage := c.QuorumShortage(); shortage != "" {
+			detail = "The message may be lost, because " + shortage + ": send it again"
+		}
 		dst = c.appendError(dst, &refusal{message: "Not stored", detail: detail, receipt: r})
 	})
 	return dst

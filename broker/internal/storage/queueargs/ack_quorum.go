@@ -1,7 +1,9 @@
 package queueargs
 
 import (
+	"cmp"
 	"strconv"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -19,11 +21,12 @@ type AckQuorums struct {
 	replicas     int
 	highest      int              // the highest number that a client may give
 	defaultValue replicate.Quorum // applies to queues without an x-ack-quorum
+	defaultName  string           // defaultValue as it was configured
 }
 
 // NewAckQuorums takes the number of replicas and the configured default, where "" means the majority.
 func NewAckQuorums(replicas int, defaultValue string) AckQuorums {
-	k := AckQuorums{replicas: replicas, highest: replicas}
+	k := AckQuorums{replicas: replicas, highest: replicas, defaultName: cmp.Or(defaultValue, "majority")}
 	k.defaultValue = k.parse(defaultValue) // "" gives the zero value, which is replicate.QuorumMajority.
 	return k
 }
@@ -93,13 +96,56 @@ func (k AckQuorums) OfQueue(q *topology.Queue) replicate.Quorum {
 	if q.Group >= entry.Volatile {
 		return replicate.QuorumMajority // A queue in memory has one replica, which is the majority.
 	}
-	quorum := k.parse(q.AckQuorum)
-	if s := Settings(q); s.Refuses() && k.beforeCommit(quorum) {
+	quorum := k.parse(q.SelectedAckQuorum())
+	if k.beforeCommit(quorum) && refuses(q) {
 		// Whether the queue rejects a publish is known only when the publish's entry is applied, so
 		// the confirm must wait for the commit.
 		return replicate.QuorumMajority
 	}
 	return quorum
+}
+
+func refuses(q *topology.Queue) bool {
+	s := Settings(q)
+	return s.Refuses()
+}
+
+// Describe returns the quorum that is in force for a queue on disk, as a user writes it. The note says why that is not
+// the selected quorum, or which publishes wait for more. It is "" if there is nothing to say.
+func (k AckQuorums) Describe(q *topology.Queue) (inForce, note string) {
+	selected := cmp.Or(q.SelectedAckQuorum(), k.defaultName)
+	const proof = "a publish through an exchange also waits for an answer from a majority of the brokers, but not for their disks"
+	switch n, _ := strconv.Atoi(selected); {
+	case n > k.replicas:
+		return "all", selected + " is selected, but the queue has fewer replicas"
+	case !k.beforeCommit(k.parse(selected)):
+		return selected, ""
+	case refuses(q):
+		return "majority", selected + " is selected, but a limit with reject-publish needs the majority"
+	case q.IsStream():
+		return selected, "a named producer of the stream protocol waits for the majority; " + proof
+	}
+	return selected, proof
+}
+
+// Shortage names the brokers without which a quorum can't be reached, or returns "". The list holds the group's replicas
+// that store nothing now.
+func (k AckQuorums) Shortage(q replicate.Quorum, absent []string) string {
+	if len(absent) == 0 || k.replicas-len(absent) >= k.Disks(q) {
+		return ""
+	}
+	name := strconv.Itoa(int(q))
+	switch q {
+	case replicate.QuorumMajority:
+		name = "majority"
+	case replicate.QuorumAll:
+		name = "all"
+	}
+	state := ", which is down or sick"
+	if len(absent) > 1 {
+		state = ", which are down or sick"
+	}
+	return "the ack quorum " + name + " waits for " + strings.Join(absent, " and ") + state
 }
 
 // OfNamedProducer returns the quorum for a stream's named producer. The confirm must wait for the commit. The stream

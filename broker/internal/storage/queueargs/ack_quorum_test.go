@@ -1,10 +1,14 @@
 package queueargs
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/replicate"
 )
 
@@ -68,6 +72,52 @@ func TestTheStrongerQuorumStaysStrongerWhileAGroupChangesItsSize(t *testing.T) {
 		k := NewAckQuorums(c.replicas, "")
 		if a, b := k.Stronger(c.weaker, c.stronger), k.Stronger(c.stronger, c.weaker); a != c.stronger || b != c.stronger {
 			t.Errorf("BROKEN PROMISE: of %+v, the stronger is %d, and %d in the other order", c, a, b)
+		}
+	}
+}
+
+func TestTheViewShowsTheQuorumThatAPublishWaitsFor(t *testing.T) {
+	k := NewAckQuorums(3, "majority")
+	for _, c := range []struct {
+		declared      string
+		policy        amqp.Table
+		inForce, note string
+	}{
+		{"", nil, "majority", ""},
+		{"all", nil, "all", ""},
+		{"leader", nil, "leader", "through an exchange"},
+		{"leader", amqp.Table{"ack-quorum": "all"}, "all", ""},
+		{"2", amqp.Table{"ack-quorum": int64(3)}, "3", ""},
+		{"all", amqp.Table{"ack-quorum": "leader"}, "leader", "through an exchange"},
+		{"", amqp.Table{"ack-quorum": "5"}, "all", "5 is selected"},
+		{"leader", amqp.Table{"max-length": int64(1), "overflow": "reject-publish"}, "majority", "leader is selected"},
+	} {
+		q := &topology.Queue{Group: 1, Name: "q", Type: "classic", AckQuorum: c.declared}
+		if c.declared != "" {
+			q.Arguments = amqp.Table{AckQuorumKey: c.declared}
+		}
+		attach, err := topology.Preview([]policies.Policy{{Name: "p", Pattern: "q", ApplyTo: "queues", Definition: c.policy}})
+		testsupport.Must(t, err)
+		attach(q)
+		inForce, note := k.Describe(q)
+		if inForce != c.inForce || !strings.Contains(note, c.note) || (note == "") != (c.note == "") || k.OfQueue(q) != k.parse(inForce) {
+			t.Errorf("the view says %s (%s), and a publish waits for %d; want %+v", inForce, note, k.OfQueue(q), c)
+		}
+	}
+}
+
+func TestAShortageNamesTheBrokersOnlyIfTheQuorumNeedsThem(t *testing.T) {
+	k := NewAckQuorums(5, "")
+	for _, c := range []struct {
+		quorum       replicate.Quorum
+		absent, want string
+	}{
+		{atAll, "", ""}, {4, "b5", ""}, {atMajority, "b4 b5", ""},
+		{atAll, "b5", "the ack quorum all waits for b5, which is down or sick"},
+		{4, "b4 b5", "the ack quorum 4 waits for b4 and b5, which are down or sick"},
+	} {
+		if got := k.Shortage(c.quorum, strings.Fields(c.absent)); got != c.want {
+			t.Errorf("got %q, want %+v", got, c)
 		}
 	}
 }

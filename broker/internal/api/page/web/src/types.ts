@@ -141,6 +141,8 @@ export interface Queue {
   members?: string[];
   group: number;
   ack_quorum?: string;
+  ack_quorum_note?: string;
+  ack_quorum_shortage?: string;
   consumer_details: Consumer[];
   unacknowledged_details: Holder[];
   owner_pid_details?: { name: string };

@@ -9,7 +9,7 @@ export function overruled(q: Ruled, name: string): boolean {
   const own = q.arguments?.[`x-${key}`] ?? null;
   const set = q.effective_policy_definition?.[key] ?? null;
   if (own === null || set === null || String(own) === String(set)) return false;
-  if (q.type === "stream") return name !== key; // A policy always wins.
+  if (q.type === "stream" || key === "ack-quorum") return name !== key; // A policy always wins.
   // The smaller number wins, and a negative one means no limit. Of other values, the argument mostly wins.
   const [m, n] = [own, set].map((v) => (typeof v === "string" ? Number.NaN : Number(String(v)))) as [number, number];
   const policyWins =

@@ -123,7 +123,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                     ["Next due", !!q.next_delayed_at && `${until(q.next_delayed_at)} (${moment(q.next_delayed_at)})`],
                     ["Delayed retries", q.messages_retried > 0 && count(q.messages_retried)],
                     ["Consumer timeouts", q.consumer_timeouts > 0 && count(q.consumer_timeouts)],
-                    ["Ack quorum", q.ack_quorum],
+                    ["Ack quorum", [q.ack_quorum, q.ack_quorum_note, q.ack_quorum_shortage].filter(Boolean).join("; ")],
                     ["Arguments", <Described key="a" table={q.arguments} queue={q} />],
                     ["Policy", q.policy && <a href={link(["policies", vhost, q.policy])}>{q.policy}</a>],
                     ["Operator policy", q.operator_policy],
