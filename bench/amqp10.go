@@ -9,7 +9,7 @@ import (
 
 // measureVersions plays the scenario over AMQP 0-9-1, and on new queues over AMQP 1.0.
 func (r *run) measureVersions(ctx context.Context, target Target) (report.Report, error) {
-	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1}
 	var rates [2]float64
 	for i, by := range []driver.Driver{driver.Lean{}, driver.AMQP10{}} {
 		scenario := r.Scenario

@@ -17,7 +17,8 @@ import (
 
 // BacklogReport holds the results of backlog.
 type BacklogReport struct {
-	Broker         string
+	Broker string
+	benchreport.Setup
 	Messages, Size int
 	// Filling is the time taken to fill the queue. Filled is the broker's memory use afterwards, and
 	// Disk is the size of its data directory in bytes.
@@ -48,12 +49,13 @@ func (r BacklogReport) Write(w io.Writer) error {
 	}
 	rate := func(d time.Duration) float64 { return float64(r.Messages) / d.Seconds() }
 	_, err := fmt.Fprintf(w, "%s: a backlog of %d messages of %d bytes\n"+
+		"  measured     %s\n"+
 		"  filled       %.0f msgs/s; RSS %s, peak %s; disk %s\n"+
 		"  %-12s in %.2f s\n"+
 		"  restarted    serving after %.2f s, first message after %.2f s; RSS %s\n"+
 		"  drained      %.0f msgs/s; RSS %s\n"+
 		"  verified     %s\n",
-		r.Broker, r.Messages, r.Size,
+		r.Broker, r.Messages, r.Size, r.Describe(),
 		rate(r.Filling), procstat.MiB(r.Filled.RSS), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
 		how, r.Stopping.Seconds(),
 		r.Serving.Seconds(), r.FirstMessage.Seconds(), procstat.MiB(r.Restarted.RSS),
@@ -121,11 +123,11 @@ func (r *run) fill(ctx context.Context, broker *launch.Broker, report *BacklogRe
 		return err
 	}
 	start := now()
-	filled, err := r.play(ctx, Target{Name: report.Broker, URLs: []string{broker.URL()}, PIDs: []int{broker.PID()}})
+	filled, err := r.play(ctx, Target{Name: report.Broker, URLs: []string{broker.URL()}, PIDs: []int{broker.PID()}, api: apiOf(broker)})
 	if err != nil {
 		return err
 	}
-	report.Filling = time.Duration(now() - start)
+	report.Filling, report.Setup = time.Duration(now()-start), filled.Setup
 	report.Problems = append(report.Problems, filled.Problems...)
 	if report.Filled, err = procstat.Of(broker.PID()); err != nil {
 		return err
@@ -161,7 +163,7 @@ func stop(ctx context.Context, brokers interface{ Stop(context.Context) error })
 // drain consumes the backlog. The argument since is the time at which the restart finished.
 func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, report *BacklogReport) error {
 	r.Consumers = 1
-	c, err := newConsumer(r, 0, broker.URL())
+	c, err := newConsumer(r, 0, Target{}, broker.URL())
 	if err != nil {
 		return err
 	}
@@ -171,7 +173,7 @@ func (r *run) drain(ctx context.Context, broker *launch.Broker, since int64, rep
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
-	watching.Go(func() { cancel(c.watch(ctx)) })
+	watching.Go(func() { cancel(c.watch(ctx, Target{})) })
 	first, stopWaiting := context.WithTimeout(ctx, r.Drain)
 	defer stopWaiting()
 	if err := until(first, func() bool { return c.received.Load() > 0 }); err != nil {

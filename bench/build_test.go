@@ -200,7 +200,7 @@ func TestEveryOtherRoundReversesThePeers(t *testing.T) {
 func TestCompareTwoBuildsAndJudge(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	app := &cli.App{Name: "bench", Commands: Command(program(t)).Subcommands, Writer: &out}
+	app := &cli.App{Name: "bench", Commands: Command(program(t), atURL).Subcommands, Writer: &out}
 	err := app.RunContext(t.Context(), []string{
 		"bench", "compare", "--against", "old=" + program(t), "--no-worse", "--max-rounds", "6", "--dir", t.TempDir(),
 		"--driver", "lean", "--warm-up", "0", "--duration", "0", "--count", "5000",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -60,7 +61,7 @@ func compareCommand(binary string) *cli.Command {
 			&cli.DurationFlag{Name: "time-limit", DefaultText: "none", Usage: "fail if the run lasts this long; --no-worse adds only the rounds that fit"},
 			&cli.StringFlag{Name: "binary", Value: binary, DefaultText: "this program", Usage: "`PATH` of the mirrormq program to start"},
 			&cli.StringFlag{Name: "json", Usage: "write everything measured to this `FILE` (durations in nanoseconds, sizes in bytes)"},
-			&cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; the page needs no web server"},
+			htmlFlag(),
 			&cli.StringFlag{Name: "history", Usage: "append a line of JSON with commit, machine, medians and ratios to this `FILE`"},
 			&cli.StringFlag{Name: "commit", Usage: "commit of the measured program, to record in the output files"},
 			&cli.StringFlag{Name: "dir", Usage: "brokers keep their data below `DIR`", DefaultText: "the system's temporary directory"},
@@ -90,9 +91,11 @@ func compareAction(c *cli.Context) error {
 	if len(peers) < 2 {
 		return nil
 	}
-	document := report.Document{
-		When: time.Now(), Commit: c.String("commit"), Command: withoutSecrets(os.Args, peers), Machine: report.ThisMachine(), Versions: map[string]string{},
+	if err := checkFiles(c, "json", "html", "history"); err != nil {
+		return err
 	}
+	document := newDocument(peers...)
+	document.Commit = c.String("commit")
 	for _, peer := range peers {
 		if err := peer.checkDriver(scenarios[0].Driver); err != nil {
 			return err
@@ -119,6 +122,25 @@ func compareAction(c *cli.Context) error {
 		return err
 	}
 	return errors.Join(err, judge(c.App.Writer, peers, document.Comparisons[:finished], len(scenarios)))
+}
+
+// newDocument returns a document for a measurement that begins now.
+func newDocument(peers ...Peer) report.Document {
+	return report.Document{When: time.Now(), Command: withoutSecrets(os.Args, peers), Machine: report.ThisMachine(), Versions: map[string]string{}}
+}
+
+func htmlFlag() cli.Flag {
+	return &cli.StringFlag{Name: "html", Usage: "write a page with charts to this `FILE`; the page needs no web server"}
+}
+
+// checkFiles returns an error if a flag names a file in a missing directory. That would show only after the measurement.
+func checkFiles(c *cli.Context, flags ...string) error {
+	for _, flag := range flags {
+		if _, err := os.Stat(filepath.Dir(c.String(flag))); err != nil {
+			return fmt.Errorf("bench: --%s: %w", flag, err)
+		}
+	}
+	return nil
 }
 
 func connectionsFlag() cli.Flag {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/bench/progress"
 	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
@@ -34,10 +35,12 @@ func withCluster(ctx context.Context, program launch.Program, c launch.Config, b
 		started := false
 		err := inDirectory(c.Dir, func(own string) error {
 			config := c
-			config.Dir = own
+			config.Dir, config.EndsWithParent = own, true
 			startCtx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 			defer cancel()
+			end := progress.Step(ctx, func() string { return "starting " + program.Name() })
 			cluster, err := launch.StartCluster(startCtx, program, config, brokers)
+			end()
 			if err != nil {
 				return err
 			}
@@ -98,6 +101,7 @@ func compareWhile(ctx context.Context, peers []Peer, dir string, scenario Named,
 			if !peer.supports(scenario.Scenario) {
 				continue
 			}
+			progress.Task(ctx, fmt.Sprintf("%s, round %d, %s", scenario.Name, round+1, peer.Name()))
 			err := peer.use(ctx, dir, scenario, func(target Target) error {
 				result, err := Run(ctx, target, scenario.Scenario)
 				if errors.Is(err, errVerification) {

@@ -36,7 +36,7 @@ func compare(t *testing.T, arguments ...string) report.Document {
 	t.Helper()
 	brokers, files := t.TempDir(), t.TempDir()
 	name := func(file string) string { return filepath.Join(files, file) }
-	app := &cli.App{Name: "bench", Commands: Command(program(t)).Subcommands, Writer: &strings.Builder{}}
+	app := &cli.App{Name: "bench", Commands: Command(program(t), atURL).Subcommands, Writer: &strings.Builder{}}
 	arguments = append([]string{"bench", "compare", "--dir", brokers, "--rounds", "1", "--warm-up", "0", "--duration", "0",
 		"--json", name("json"), "--html", name("html"), "--history", name("history")}, arguments...)
 	if err := app.RunContext(t.Context(), arguments); err != nil {
@@ -117,8 +117,8 @@ func TestCompareAFailover(t *testing.T) {
 	t.Parallel()
 	d := compare(t, "--against", "null", "--scenario", "failover", "--consumers", "1", "--duration", "1s", "--kill-after", "300ms")
 	ours := d.Comparisons[0].Reports[0][0]
-	if ours.KilledAt == 0 || ours.ConfirmGap <= 0 || ours.DeliveryGap <= 0 || ours.Brokers != 2 {
-		t.Errorf("the report is %+v, want a kill time, both gaps and 2 brokers", ours)
+	if ours.KilledAt == 0 || ours.ConfirmGap <= 0 || ours.DeliveryGap <= 0 || ours.Brokers != 3 || ours.Copies != 3 || ours.AckQuorum != "majority" {
+		t.Errorf("the report is %+v, want a kill time, both gaps, 3 brokers, 3 copies and the quorum majority", ours)
 	}
 	if len(ours.Problems) > 0 {
 		t.Errorf("want no problems, got: %v", marked(fault(ours)))
@@ -189,7 +189,7 @@ func TestBrokersThatDontStartAreTriedAgain(t *testing.T) {
 
 func TestUnknownBrokersAndScenariosAreRefused(t *testing.T) {
 	for _, arguments := range [][]string{{"--against", "kafka"}, {"--scenario", "none"}, {"--size", "big"}} {
-		app := &cli.App{Name: "bench", Commands: Command("./no-such-program").Subcommands, Writer: &strings.Builder{}}
+		app := &cli.App{Name: "bench", Commands: Command("./no-such-program", atURL).Subcommands, Writer: &strings.Builder{}}
 		if err := app.RunContext(t.Context(), append([]string{"bench", "compare"}, arguments...)); err == nil {
 			t.Errorf("%v: accepted, want an error", arguments)
 		}

@@ -3,43 +3,68 @@ package bench
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
 )
 
-// consumer is one consuming connection of a run. Until the connection is closed, its non-atomic
-// fields belong to the delivering goroutine.
+// consumer is one consuming client of a run. While its connection is open, the fields unacked and lastTag
+// belong to the delivering goroutine.
 type consumer struct {
 	run *run
+	id  int
 	in  driver.Consumer
+	url string // of the connection in
 
-	received atomic.Uint64
-	ready    chan struct{} // closed once the driver.Consumer has been stored in this struct
-	unacked  int
-	lastTag  uint64
-	latency  *latencyShard
-	seen     *ledger
-	fault    chan error // receives the error of a failed ack; capacity 1
+	received   atomic.Uint64
+	reconnects uint64
+	unacked    int
+	lastTag    uint64
+	latency    *latencyShard
+	fault      chan error // receives the error of a failed ack; capacity 1
+
+	mu struct {
+		sync.Mutex
+		seen *ledger
+	}
 }
 
-func newConsumer(r *run, id int, url string) (*consumer, error) {
-	c := &consumer{
-		run: r, latency: r.deliveryLatency.of(id), seen: newLedger(r.Publishers, r.id),
-		fault: make(chan error, 1), ready: make(chan struct{}),
-	}
-	in, err := r.Driver.OpenConsumer(url, r.source(id), r.Prefetch, c.onDelivery)
-	if err != nil {
+func newConsumer(r *run, id int, target Target, url string) (*consumer, error) {
+	c := &consumer{run: r, id: id, latency: r.deliveryLatency.of(id)}
+	c.mu.seen = newLedger(r.Publishers, r.id)
+	if err := target.atAny(url, c.connect); err != nil {
 		return nil, err
 	}
-	c.in = in
-	close(c.ready) // the first delivery may arrive before OpenConsumer returns
 	return c, nil
 }
 
+// connect opens the consumer's connection. REQUIRES: it has no open one.
+func (c *consumer) connect(url string) error {
+	ready := make(chan struct{}) // The first delivery may arrive before OpenConsumer returns.
+	in, err := c.run.Driver.OpenConsumer(url, c.run.source(c.id), c.run.Prefetch, func(d driver.Delivery) {
+		<-ready
+		c.onDelivery(d)
+	})
+	if err != nil {
+		return err
+	}
+	c.in, c.url, c.unacked, c.fault = in, url, 0, make(chan error, 1)
+	close(ready)
+	return nil
+}
+
+// addTo merges the consumer's ledger into another.
+func (c *consumer) addTo(l *ledger) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l.merge(c.mu.seen)
+}
+
 func (c *consumer) onDelivery(d driver.Delivery) {
-	<-c.ready
-	s, ok := c.seen.note(d)
+	c.mu.Lock()
+	s, ok := c.mu.seen.note(d)
+	c.mu.Unlock()
 	if ok && c.run.measuring() {
 		c.latency.record(now() - s.sentAt)
 	}
@@ -68,14 +93,28 @@ func (c *consumer) ack() {
 	}
 }
 
-// watch returns the consumer's first error. It returns nil once ctx ends.
-func (c *consumer) watch(ctx context.Context) error {
-	select {
-	case err := <-c.in.Failed():
-		return err
-	case err := <-c.fault:
-		return err
-	case <-ctx.Done():
-		return nil
+// watch replaces a lost connection if the target allows that, and returns any other error. It returns nil once ctx ends.
+func (c *consumer) watch(ctx context.Context, target Target) error {
+	for {
+		var err error
+		select {
+		case err = <-c.in.Failed():
+		case err = <-c.fault:
+			err = driver.Cause(err, c.in.Failed())
+		case <-ctx.Done():
+			return nil
+		}
+		if !target.survives(err) {
+			return err
+		}
+		_ = c.in.Close() // The connection is broken.
+		c.reconnects++
+		err = c.run.reconnect(ctx, target, c.url, c.connect)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
 	}
 }

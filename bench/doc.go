@@ -8,6 +8,8 @@
 // lists the named scenarios. Idle, Backlog and Pinned measure memory, restart time and disk use.
 // Command is the command line for all of these.
 //
+// A run on a user's cluster (cluster.go) survives the loss of a broker (reconnect.go). The command "quorums" compares
+// the ack quorums (quorums.go).
 // The scenario "everyday" measures the patterns of ordinary programs instead (patterns.go).
 // Three scenarios use MQTT, and compare with mosquitto too (mqtt.go).
 // The scenario "streams" fills and replays a stream (streams.go). longStream measures a very long one.
@@ -16,7 +18,8 @@
 // `make measure NAME=scale-out` needs control groups, so it is a test (scale_out_test.go).
 //
 // Subpackages: driver has the clients, peer has the built-in brokers to compare with, procstat
-// reads the resource use of processes, and report computes and prints the results.
+// reads the resource use of processes, slownet delays the traffic between brokers, and report computes and
+// prints the results.
 //
 // Every message carries what is needed to verify it:
 //

@@ -13,6 +13,9 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
+// plainDrivers lists the drivers that the null broker can serve, and that don't reconnect by themselves.
+var plainDrivers = map[string]driver.Driver{"amqp091-go": driver.AMQP091{}, "lean": driver.Lean{}}
+
 // startNull serves the null broker in this process until stop is called or the
 // test ends.
 func startNull(t *testing.T) (target Target, stop func()) {
@@ -42,7 +45,7 @@ func TestBothDriversCompleteARun(t *testing.T) {
 		"two queues":            func(s *Scenario) { s.Queues = 2 },
 		"fanout":                func(s *Scenario) { s.FanOut, s.Queues, s.Consumers = true, 3, 6 },
 	}
-	for name, client := range drivers {
+	for name, client := range plainDrivers {
 		for what, change := range cases {
 			t.Run(name+" "+what, func(t *testing.T) {
 				target, _ := startNull(t)
@@ -50,7 +53,7 @@ func TestBothDriversCompleteARun(t *testing.T) {
 				s.Driver = client
 				change(&s)
 				result, err := Run(t.Context(), target, s)
-				if err != nil || result.Total != uint64(s.Count) || result.Consumed != uint64(s.Count*max(result.Copies, 1)) {
+				if err != nil || result.Total != uint64(s.Count) || result.Consumed != uint64(s.Count*max(result.FanOut, 1)) {
 					t.Errorf("Run returned %+v, %v, want all messages sent and consumed", result, marked(err))
 				}
 			})
@@ -59,7 +62,7 @@ func TestBothDriversCompleteARun(t *testing.T) {
 }
 
 func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
-	for name, client := range drivers {
+	for name, client := range plainDrivers {
 		t.Run(name, func(t *testing.T) {
 			target, stop := startNull(t)
 			scenario := throughput()
@@ -67,7 +70,7 @@ func TestALostBrokerEndsTheRunWithAnError(t *testing.T) {
 			drop := time.AfterFunc(200*time.Millisecond, stop)
 			defer drop.Stop()
 			_, err := Run(t.Context(), target, scenario)
-			if err == nil || errors.Is(err, errVerification) {
+			if !driver.IsLost(err) || errors.Is(err, errVerification) {
 				t.Errorf("Run returned %v, want a connection error", err)
 			}
 		})
@@ -78,7 +81,7 @@ func TestADeadPortIsAnError(t *testing.T) {
 	dead, err := freeport.Addresses(1)
 	testsupport.Must(t, err)
 	url := "amqp://guest:guest@" + dead[0] + "/"
-	for name, client := range drivers {
+	for name, client := range plainDrivers {
 		if _, err := client.OpenPublisher(url, driver.Route{}, nil); err == nil {
 			t.Errorf("%s: OpenPublisher succeeded on a closed port", name)
 		}

@@ -16,7 +16,7 @@ import (
 
 // measurePatterns measures one pattern after the other. A pattern that fails verification gets no rate.
 func (r *run) measurePatterns(ctx context.Context, target Target, rows []pattern) (report.Report, error) {
-	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1}
 	for _, p := range rows {
 		// Each pattern has its own queue, and its own id in the messages.
 		own := &run{id: rand.Uint64(), Scenario: Scenario{

@@ -24,28 +24,38 @@ func (r *run) victim(ctx context.Context, target Target) (*int, error) {
 }
 
 // scheduleKill kills the victim, if any, after KillAfter. It measures the longest stalls of confirms
-// and deliveries between the kill and the call of the returned function.
+// and deliveries between the kill and the call of the returned function. Without a victim, it measures the longest
+// stall of confirms from now on.
 func (r *run) scheduleKill(result *report.Report) (finish func()) {
 	if r.kill == nil {
-		return func() {}
+		r.confirmGap.last.Store(now())
+		r.confirmGap.armed.Store(true)
+		return func() {
+			result.Pause = time.Duration(r.confirmGap.longest.Load())
+			if sum(r.publishers, settledOf) < sum(r.publishers, sentOf) { // A stall that has not ended yet counts too.
+				result.Pause = r.confirmGap.longestUntil(now())
+			}
+		}
 	}
 	killed := make(chan struct{})
+	var sentBefore uint64
 	timer := time.AfterFunc(r.KillAfter, func() {
 		defer close(killed)
-		r.confirmGap.armed.Store(true)
-		r.deliveryGap.armed.Store(true)
+		for _, g := range []*gap{&r.confirmGap, &r.deliveryGap} {
+			g.last.CompareAndSwap(0, now()) // If nothing has come yet, the stall counts from the kill.
+			g.armed.Store(true)
+		}
 		r.kill()
+		sentBefore = sum(r.publishers, sentOf)
 	})
 	return func() {
 		if !timer.Stop() {
 			<-killed
-		}
-		// A stall that has not ended yet counts too.
-		for _, g := range []*gap{&r.confirmGap, &r.deliveryGap} {
-			g.note(now())
+			result.Stalled = sum(r.publishers, confirmedOf) <= sentBefore && sum(r.publishers, settledOf) < sum(r.publishers, sentOf)
 		}
 		result.KilledAt = r.KillAfter
-		result.ConfirmGap = time.Duration(r.confirmGap.longest.Load())
-		result.DeliveryGap = time.Duration(r.deliveryGap.longest.Load())
+		result.ConfirmGap, result.DeliveryGap = r.confirmGap.longestUntil(now()), r.deliveryGap.longestUntil(now())
+		result.Pause = result.ConfirmGap
+		r.deliveryGap.note(now()) // The consumers get the whole of Scenario.Drain to catch up.
 	}
 }

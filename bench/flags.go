@@ -45,22 +45,22 @@ func scenarioFlags(s *Scenario) []cli.Flag {
 		duration("warm-up", s.WarmUp, "time before measuring begins"),
 		duration("duration", s.Duration, "time to measure"),
 		integer("count", s.Count, "stop measuring after this many messages, or after --duration if that comes first"),
-		duration("drain", s.Drain, "how long to wait for a missing message"),
+		duration("drain", s.Drain, "how long to wait for a missing message, confirm or broker"),
 		duration("rest", s.Rest, "wait this long after the last client disconnects, then measure the brokers' memory again"),
 		duration("kill-after", s.KillAfter, "kill the queue's leader this long after measuring begins (needs 3 or more brokers started by bench)"),
 	}
 }
 
 // drivers maps the values of --driver to drivers.
-var drivers = map[string]driver.Driver{"amqp091-go": driver.AMQP091{}, "lean": driver.Lean{}}
+var drivers = map[string]driver.Driver{"amqp091-go": driver.AMQP091{}, "lean": driver.Lean{}, "sdk": driver.SDK{}}
 
 func driverFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: "driver", Value: "amqp091-go",
-		Usage: "AMQP `CLIENT` to use: amqp091-go, or lean, which leaves more of the machine to the broker",
+		Usage: "AMQP `CLIENT` to use: amqp091-go, sdk (the Go SDK), or lean, which leaves more of the machine to the broker",
 		Action: func(_ *cli.Context, name string) error {
 			if drivers[name] == nil {
-				return fmt.Errorf("bench: unknown --driver %q: use amqp091-go or lean", name)
+				return fmt.Errorf("bench: unknown --driver %q: use amqp091-go, sdk or lean", name)
 			}
 			return nil
 		},
@@ -69,7 +69,9 @@ func driverFlag() cli.Flag {
 
 // apply copies the flags that were set into s.
 func apply(c *cli.Context, s *Scenario) error {
-	s.Driver = drivers[c.String("driver")]
+	if name := c.String("driver"); name != "" {
+		s.Driver = drivers[name]
+	}
 	for name, value := range map[string]*int{
 		"publishers": &s.Publishers, "consumers": &s.Consumers, "queues": &s.Queues,
 		"window": &s.Window, "prefetch": &s.Prefetch, "ack-every": &s.AckEvery, "count": &s.Count,

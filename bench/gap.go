@@ -1,6 +1,9 @@
 package bench
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // gap measures the longest interval between consecutive events. An interval counts only if the
 // field "armed" is true when the interval ends. A gap is safe for concurrent use.
@@ -21,4 +24,19 @@ func (g *gap) note(at int64) {
 			return
 		}
 	}
+}
+
+// longestUntil is like longest, but counts the interval that has not ended at the given time too.
+func (g *gap) longestUntil(at int64) time.Duration {
+	longest := g.longest.Load()
+	if last := g.last.Load(); last != 0 && g.armed.Load() {
+		longest = max(longest, at-last)
+	}
+	return time.Duration(longest)
+}
+
+// exceeds reports whether the last event is longer ago than d. Before the first event, the first call counts as one.
+func (g *gap) exceeds(d time.Duration) bool {
+	g.last.CompareAndSwap(0, now())
+	return time.Duration(now()-g.last.Load()) > d
 }

@@ -54,8 +54,8 @@ func TestScheduledKillStartsMeasuringGaps(t *testing.T) {
 		r.confirmGap.note(now())
 		<-time.After(time.Second)
 		finish()
-		if killed != 1 || result.ConfirmGap != 2*time.Second || result.DeliveryGap != 0 || result.KilledAt != time.Second {
-			t.Errorf("killed broker %d with report %+v, want broker 1 at 1s, a confirm gap of 2s and no delivery gap", killed, result)
+		if killed != 1 || result.ConfirmGap != 2*time.Second || result.DeliveryGap != 2*time.Second || result.KilledAt != time.Second {
+			t.Errorf("killed broker %d with report %+v, want broker 1 at 1s, and gaps of 2s, also without any delivery", killed, result)
 		}
 	})
 }

@@ -19,7 +19,8 @@ import (
 
 // idleReport holds the results of idle.
 type idleReport struct {
-	Broker                string
+	Broker string
+	report.Setup
 	Connections, Channels int
 	// Opening is how long it took to open all connections.
 	Opening time.Duration
@@ -31,8 +32,9 @@ type idleReport struct {
 func (r idleReport) Write(w io.Writer) error {
 	grown := r.After.RSS - r.Before.RSS
 	_, err := fmt.Fprintf(w, "%s: %d idle connections of %d channels, opened in %.1f s\n"+
+		"  measured     %s\n"+
 		"  broker       RSS %s, was %s: %.1f KiB per connection; peak %s\n",
-		r.Broker, r.Connections, r.Channels, r.Opening.Seconds(),
+		r.Broker, r.Connections, r.Channels, r.Opening.Seconds(), r.Describe(),
 		procstat.MiB(r.After.RSS), procstat.MiB(r.Before.RSS), float64(grown)/1024/float64(r.Connections), procstat.MiB(r.After.PeakRSS))
 	return err
 }
@@ -70,6 +72,8 @@ func idle(ctx context.Context, target Target, connections, channels int, settle 
 		return result, errors.New("bench: the broker closed an idle connection")
 	}
 	result.After, err = procstat.Of(target.PIDs...)
+	result.Setup = target.describe(ctx, "", "")
+	result.Client = driver.Name(driver.AMQP091{})
 	return result, err
 }
 
@@ -90,7 +94,7 @@ func openIdle(ctx context.Context, url string, channels int) (*amqp091.Connectio
 // heartbeat every 10 s.
 func (r *run) measureIdle(ctx context.Context, target Target) (report.Report, error) {
 	result := report.Report{
-		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1,
+		Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1,
 		Connections: r.Connections, Queues: r.Queues,
 	}
 	if len(target.PIDs) == 0 {

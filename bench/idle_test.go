@@ -143,7 +143,7 @@ func TestIdleMeasuresARunningBroker(t *testing.T) {
 	needProc(t)
 	null, _ := startNull(t)
 	var out strings.Builder
-	app := &cli.App{Commands: Command("./no-such-program").Subcommands, Writer: &out}
+	app := &cli.App{Commands: Command("./no-such-program", atURL).Subcommands, Writer: &out}
 	line := fmt.Sprintf("bench idle --connections 20 --channels 2 --settle 0 --url %s --pid %d", null.URLs[0], os.Getpid())
 	if err := app.RunContext(t.Context(), strings.Fields(line)); err != nil || !strings.Contains(out.String(), "20 idle connections of 2 channels") {
 		t.Errorf("got %q and error %v, want a report of 20 connections", out.String(), err)

@@ -54,7 +54,7 @@ func TestJetStreamDriverCompletesARun(t *testing.T) {
 			s.Driver = driver.JetStream{Replicas: 1}
 			change(&s)
 			result, err := Run(t.Context(), Target{URLs: []string{url}}, s)
-			if err != nil || result.Total != 1000 || result.Consumed != uint64(1000*max(result.Copies, 1)) {
+			if err != nil || result.Total != 1000 || result.Consumed != uint64(1000*max(result.FanOut, 1)) {
 				t.Errorf("Run returned %+v, %v, want 1000 messages sent and all copies consumed", result, err)
 			}
 		})

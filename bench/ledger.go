@@ -77,32 +77,40 @@ func (l *ledger) merge(other *ledger) {
 	l.counts.redelivered += other.counts.redelivered
 }
 
+// missing returns how many messages the ledger lacks, given the number that each publisher sent.
+func (l *ledger) missing(sent []uint64) (count uint64) {
+	for from, n := range sent {
+		var seen uint64
+		for _, word := range l.bits[from] {
+			seen += uint64(bits.OnesCount64(word))
+		}
+		count += n - min(seen, n)
+	}
+	return count
+}
+
+// firstMissing names the first message that the ledger lacks, or returns "".
+func (l *ledger) firstMissing(sent []uint64) string {
+	for from, n := range sent {
+		for sequence := uint64(1); sequence <= n; sequence++ {
+			if sequence/64 >= uint64(len(l.bits[from])) || l.bits[from][sequence/64]&(1<<(sequence%64)) == 0 {
+				return fmt.Sprintf(" (the first is publisher %d's message %d)", from, sequence)
+			}
+		}
+	}
+	return ""
+}
+
 // problems checks the ledger against the number of messages that each publisher sent, and describes
 // each violation. It returns nil if every message arrived once, in order and intact.
 func (l *ledger) problems(sent []uint64) []string {
-	var lost uint64
-	example := ""
-	for from, n := range sent {
-		seen, firstMissing := uint64(0), uint64(0)
-		for sequence := uint64(1); sequence <= n; sequence++ {
-			if sequence/64 < uint64(len(l.bits[from])) && l.bits[from][sequence/64]&(1<<(sequence%64)) != 0 {
-				seen++
-			} else if firstMissing == 0 {
-				firstMissing = sequence
-			}
-		}
-		lost += n - seen
-		if firstMissing != 0 && example == "" {
-			example = fmt.Sprintf(" (the first is publisher %d's message %d)", from, firstMissing)
-		}
-	}
 	var problems []string
 	say := func(n uint64, what string) {
 		if n > 0 {
 			problems = append(problems, fmt.Sprintf("%d messages %s", n, what))
 		}
 	}
-	say(lost, "lost"+example)
+	say(l.missing(sent), "lost"+l.firstMissing(sent))
 	say(l.counts.repeated, "delivered more than once")
 	say(l.counts.unordered, "out of their publisher's order")
 	say(l.counts.damaged, "damaged")

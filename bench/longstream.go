@@ -50,6 +50,7 @@ func (r longStreamReport) Write(w io.Writer) error {
 		return fmt.Sprintf("p50 %.2f ms  max %.2f ms", d[len(d)/2].Seconds()*1000, d[len(d)-1].Seconds()*1000)
 	}
 	_, err := fmt.Fprintf(w, "%s: a stream of %d messages of %d bytes\n"+
+		"  measured         %s\n"+
 		"  filled           %.0f msgs/s; peak RSS %s; disk %s\n"+
 		"  restarted        ended in %.2f s, serving after %.2f s; RSS %s\n"+
 		"  find an offset   %s\n"+
@@ -59,7 +60,7 @@ func (r longStreamReport) Write(w io.Writer) error {
 		"  beside a replay  %s; %.0f msgs/s over the stream protocol\n"+
 		"  beside a replay  %s; %.0f msgs/s over 0-9-1\n"+
 		"  verified         %s\n",
-		r.Broker, r.Messages, r.Size, float64(r.Messages)/r.Filling.Seconds(), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
+		r.Broker, r.Messages, r.Size, r.Describe(), float64(r.Messages)/r.Filling.Seconds(), procstat.MiB(r.Filled.PeakRSS), procstat.MiB(r.Disk),
 		r.Stopping.Seconds(), r.Serving.Seconds(), procstat.MiB(r.Restarted.RSS),
 		spread(r.Offsets), spread(r.Times), r.Replayed, r.Alone,
 		r.OverStream.Confirm, r.OverStream.Replayed, r.OverAMQP.Confirm, r.OverAMQP.Replayed, r.verdict())
@@ -78,7 +79,7 @@ func longStream(ctx context.Context, program launch.Program, dir string, o backl
 	if err != nil {
 		return result, err
 	}
-	broker, err := launch.Start(ctx, program, launch.Config{Dir: dir, Stream: true})
+	broker, err := launch.Start(ctx, program, launch.Config{Dir: dir, Stream: true, EndsWithParent: true})
 	if err != nil {
 		return result, err
 	}

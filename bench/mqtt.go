@@ -48,7 +48,7 @@ func (s *Scenario) validateMQTT() error {
 // measureRows runs a workload that has its own rows. A broker that is too slow for the clients fails
 // verification, and keeps the rows that were measured until then.
 func (r *run) measureRows(ctx context.Context, target Target) (report.Report, error) {
-	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1}
 	measure := r.measureFanOut
 	if r.MQTT == MQTTDevices {
 		measure = r.measureDevices

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
+	"github.com/mirrormq/mirrormq/bench/slownet"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
@@ -88,7 +89,7 @@ func (p Peer) Name() string {
 // reached.
 func (p Peer) version(ctx context.Context) (string, error) {
 	if p.running != nil {
-		return p.running.greet()
+		return p.running.greet(ctx)
 	}
 	return launch.Version(ctx, p.Program), nil
 }
@@ -126,13 +127,7 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 		config = *p.mqtt
 	}
 	config.Dir, config.Stream = dir, s.Streams && p.driver == nil
-	if s.Distance > 0 {
-		network := newSlowNetwork(s.Distance)
-		defer network.close()
-		config.Relay = network.relay
-	}
-	return withCluster(ctx, p.Program, config, s.Brokers, func(c *launch.Cluster) error {
-		target := p.target(c)
+	return p.withBrokers(ctx, config, s.Brokers, s.Distance, func(c *launch.Cluster, target Target) error {
 		if s.countsOutside {
 			target.outside = func(ctx context.Context) outsideCounts { return countOutside(ctx, c) }
 		}
@@ -140,9 +135,23 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 	})
 }
 
+// withBrokers is like withCluster, and puts a delay into each round trip between the brokers.
+func (p Peer) withBrokers(ctx context.Context, config launch.Config, brokers int, delay time.Duration, do func(*launch.Cluster, Target) error) error {
+	if delay > 0 {
+		network := slownet.New(delay)
+		defer network.Close()
+		config.Relay = network.Relay
+	}
+	return withCluster(ctx, p.Program, config, brokers, func(c *launch.Cluster) error {
+		target := p.target(c)
+		target.setup.Delay = delay
+		return do(c, target)
+	})
+}
+
 // target returns the Target for a started cluster of the peer.
 func (p Peer) target(cluster *launch.Cluster) Target {
-	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs(), Stream: map[string]string{}}
+	t := Target{Name: p.Program.Name(), URLs: cluster.URLs(), PIDs: cluster.PIDs(), Stream: map[string]string{}, api: apiOf(cluster.Brokers...)}
 	t.Kill = func(broker int) { cluster.Brokers[broker].Kill() }
 	for _, b := range cluster.Brokers {
 		if b.Config.MQTT {

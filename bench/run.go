@@ -1,24 +1,24 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
+	"github.com/mirrormq/mirrormq/bench/progress"
 	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/base"
 )
 
-// errVerification is wrapped in Run's error when messages were lost, repeated, damaged or out of
-// order. The report has the details.
-var errVerification = errors.New("bench: the broker failed verification")
+// errLeftBehind is wrapped in Run's error when it could not delete its queues from a user's brokers.
+var errLeftBehind = errors.New("bench: the queues of the run are left behind")
 
 // Target is a broker to measure, or several that form a cluster.
 type Target struct {
@@ -42,6 +42,11 @@ type Target struct {
 	Counters func(context.Context) (Counters, error)
 	// outside reads the counts that the kernel keeps. It is nil if they aren't needed.
 	outside func(context.Context) outsideCounts
+	// setup holds what is known about the brokers without asking them, and api may tell more. The latter may be nil.
+	setup report.Setup
+	api   API
+	// spares holds the URLs at which a client may replace a lost connection. If it is empty, such a loss ends the run.
+	spares []string
 }
 
 // Counters holds the brokers' own counters since they started, summed over all brokers. -1 means
@@ -82,6 +87,15 @@ type run struct {
 	confirmGap, deliveryGap         gap
 	kill                            func() // kills a broker; nil if the scenario kills none
 
+	// publishAt and consumeAt are the URLs of all publishers and of all consumers. With "", the clients are spread.
+	publishAt, consumeAt string
+	// expires is the time after which the brokers delete the unused queues, or 0.
+	expires time.Duration
+
+	reconnects atomic.Uint64          // the connections that the run itself has tried to replace
+	lastAlive  atomic.Pointer[string] // the URL of the latest such replacement
+	gaveUp     bool                   // set if the run has stopped waiting for confirms
+
 	publishers []*publisher
 	consumers  []*consumer
 }
@@ -109,7 +123,7 @@ func (r *run) source(id int) driver.Route {
 }
 
 func (r *run) topology() driver.Topology {
-	t := driver.Topology{QueueType: r.QueueType, AckQuorum: r.AckQuorum, MaxUnacked: r.Prefetch * max(r.Consumers, 1)}
+	t := driver.Topology{QueueType: r.QueueType, AckQuorum: r.AckQuorum, MaxUnacked: r.Prefetch * max(r.Consumers, 1), Expires: r.expires}
 	for queue := range r.Queues {
 		t.Queues = append(t.Queues, r.queueName(queue))
 		if r.Topics > 0 {
@@ -133,32 +147,47 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 	if err != nil {
 		return report.Report{}, err
 	}
-	switch {
-	case r.MQTT == MQTTSessions:
+	if r.MQTT == MQTTSessions {
 		target.URLs, r.Driver = target.MQTT, driver.MQTT{QoS: 1}
-	case r.MQTT != 0:
-		return r.measureRows(ctx, target)
-	case r.Streams:
-		return r.measureStreams(ctx, target)
-	case r.AMQP10:
-		return r.measureVersions(ctx, target)
-	case r.Distance > 0:
-		return r.measureTrips(ctx, target)
-	case r.Connections > 0:
-		return r.measureIdle(ctx, target)
-	case r.Patterns:
-		rows, err := r.chosenPatterns()
-		if err != nil {
-			return report.Report{}, err
-		}
-		return r.measurePatterns(ctx, target, rows)
+	} else if measure := r.ownMeasurement(); measure != nil {
+		result, err := measure(ctx, target)
+		result.Setup = r.describe(ctx, target, "")
+		return result, err
 	}
 	var result report.Report
 	err = r.withQueues(ctx, target, func() error {
 		result, err = r.play(ctx, target)
 		return err
 	})
+	if errors.Is(err, errLeftBehind) && result.Lost > 0 { // The messages may only be out of reach.
+		return result, fmt.Errorf("bench: the brokers have stopped serving\n%v", err)
+	}
 	return result, errors.Join(err, fault(result))
+}
+
+// ownMeasurement returns the function that measures the scenario, or nil if run.play does.
+func (r *run) ownMeasurement() func(context.Context, Target) (report.Report, error) {
+	switch {
+	case r.MQTT != 0:
+		return r.measureRows
+	case r.Streams:
+		return r.measureStreams
+	case r.AMQP10:
+		return r.measureVersions
+	case r.Distance > 0:
+		return r.measureTrips
+	case r.Connections > 0:
+		return r.measureIdle
+	case r.Patterns:
+		return func(ctx context.Context, target Target) (report.Report, error) {
+			rows, err := r.chosenPatterns()
+			if err != nil {
+				return report.Report{}, err
+			}
+			return r.measurePatterns(ctx, target, rows)
+		}
+	}
+	return nil
 }
 
 func newRun(scenario Scenario) (*run, error) {
@@ -173,25 +202,30 @@ func newRun(scenario Scenario) (*run, error) {
 	return &run{Scenario: scenario, id: rand.Uint64(), alarmTail: 3 * time.Millisecond}, nil
 }
 
-// withQueues declares the run's queues at the first broker and runs the callback. Afterwards it
-// deletes the queues at the last broker, because a scenario may kill the first broker. It deletes
-// them even after an interrupt, because the broker may outlive the run.
+// withQueues declares the run's queues, runs the callback, and deletes the queues. It deletes them even after an
+// error or an interrupt, because the brokers may outlive the run. An error that wraps errLeftBehind is the only failure.
 func (r *run) withQueues(ctx context.Context, target Target, do func() error) error {
-	if err := r.administer(target.URLs[0], driver.Admin.Declare); err != nil {
-		return err
+	if target.isUsers() { // The load generator itself may be killed, or lose its network.
+		r.expires = r.WarmUp + cmp.Or(r.Duration, 24*time.Hour) + 10*time.Minute
 	}
-	err := do()
-	switch {
-	case err != nil && ctx.Err() == nil:
-		return err // the broker may be dead, and a failed deletion would only add noise
-	case r.KillAfter > 0:
-		return err // no need to delete: the run started these brokers itself, and has killed one
+	err := target.atAny(target.URLs[0], func(url string) error { return r.administer(url, driver.Admin.Declare) })
+	isDeclared := err == nil
+	if isDeclared {
+		err = do()
 	}
-	deleting := r.administer(target.URLs[len(target.URLs)-1], driver.Admin.Delete)
+	if target.Kill != nil && (err != nil || r.KillAfter > 0) {
+		return err // The caller has started these brokers, and one may be dead.
+	}
+	last := cmp.Or(r.lastAlive.Load(), &target.URLs[len(target.URLs)-1])
+	deleting := target.atAny(*last, func(url string) error { return r.administer(url, driver.Admin.Delete) })
+	if deleting == nil || !isDeclared || !target.isUsers() {
+		return cmp.Or(err, deleting)
+	}
+	left := fmt.Errorf("%w (mirrormq-bench-%x-*); all but streams expire after %s: %v", errLeftBehind, r.id, r.expires, deleting)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w\n%v", err, left)
 	}
-	return deleting
+	return left
 }
 
 func (r *run) administer(url string, do func(driver.Admin, driver.Topology) error) error {
@@ -207,6 +241,11 @@ func (r *run) administer(url string, do func(driver.Admin, driver.Topology) erro
 
 // play connects the publishers and consumers, runs the measurement and closes their connections.
 func (r *run) play(ctx context.Context, target Target) (result report.Report, err error) {
+	setup := r.describe(ctx, target, r.queueName(0))
+	if sdk, is := r.Driver.(driver.SDK); is {
+		sdk.Others = target.spares
+		r.Driver = sdk
+	}
 	victim, err := r.victim(ctx, target)
 	if err != nil {
 		return report.Report{}, err
@@ -217,7 +256,11 @@ func (r *run) play(ctx context.Context, target Target) (result report.Report, er
 		target = target.without(*victim)
 	}
 	defer func() {
-		err = errors.Join(err, r.closeAll())
+		result.Setup = setup
+		closing := r.closeAll(ctx.Err() != nil)
+		if len(target.spares) == 0 && !r.gaveUp { // Otherwise a broker may be gone.
+			err = errors.Join(err, closing)
+		}
 		if err == nil {
 			r.verify(&result)
 			err = r.rest(ctx, target, &result)
@@ -236,7 +279,7 @@ func (r *run) play(ctx context.Context, target Target) (result report.Report, er
 
 func (r *run) openPublishers(target Target) (err error) {
 	r.publishers, err = open(r.Publishers, func(id int) (*publisher, error) {
-		return newPublisher(r, id, target.URLs[id%len(target.URLs)])
+		return newPublisher(r, id, target, cmp.Or(r.publishAt, target.URLs[id%len(target.URLs)]))
 	})
 	return err
 }
@@ -245,30 +288,38 @@ func (r *run) openPublishers(target Target) (err error) {
 // of the last publisher.
 func (r *run) openConsumers(target Target) (err error) {
 	r.consumers, err = open(r.Consumers, func(id int) (*consumer, error) {
-		return newConsumer(r, id, target.URLs[(r.Publishers+id)%len(target.URLs)])
+		return newConsumer(r, id, target, cmp.Or(r.consumeAt, target.URLs[(r.Publishers+id)%len(target.URLs)]))
 	})
 	return err
 }
 
-// closeAll closes the connections of all workers.
-func (r *run) closeAll() error {
-	return errors.Join(
-		each(len(r.consumers), func(i int) error { return r.consumers[i].in.Close() }),
-		each(len(r.publishers), func(i int) error { return r.publishers[i].close() }),
-	)
+// closeAll closes the connections of all workers, even if some fail. After an interrupt, it waits for no broker.
+func (r *run) closeAll(isInterrupted bool) error {
+	errs := make([]error, len(r.consumers)+len(r.publishers))
+	_ = each(len(errs), func(i int) error {
+		if i >= len(r.consumers) {
+			errs[i] = r.publishers[i-len(r.consumers)].close()
+			return nil
+		}
+		if isInterrupted {
+			driver.Abort(r.consumers[i].in)
+		}
+		errs[i] = r.consumers[i].in.Close()
+		return nil
+	})
+	return cmp.Or(errs...)
 }
 
 // measure runs the phases: warm up, measure, let the publishers finish, let
 // the consumers catch up. The first error in any worker stops all workers.
 func (r *run) measure(ctx context.Context, target Target) (report.Report, error) {
-	result := report.Report{
-		Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Copies: 1, Written: -1, Fsyncs: -1, Allocations: -1,
-	}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, FanOut: 1, Written: -1, Fsyncs: -1, Allocations: -1}
 	if r.FanOut {
-		result.Copies = r.queuesPerTopic()
+		result.FanOut = r.queuesPerTopic()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	defer progress.Step(ctx, r.progress())()
 	fail := func(err error) {
 		if err != nil {
 			cancel(err)
@@ -277,14 +328,16 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 	var publishing, watching sync.WaitGroup
 	stop := make(chan struct{})
 	watched, stopWatching := context.WithCancel(ctx)
+	patient, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
 	watch := func() {
 		for _, c := range r.consumers {
-			watching.Go(func() { fail(c.watch(watched)) })
+			watching.Go(func() { fail(c.watch(watched, target)) })
 		}
 	}
 	publish := func() {
 		for _, p := range r.publishers {
-			publishing.Go(func() { fail(p.publish(ctx, stop, r.limit(p.id))) })
+			publishing.Go(func() { fail(p.publish(patient, target, stop, r.limit(p.id))) })
 		}
 	}
 	watch()
@@ -294,11 +347,49 @@ func (r *run) measure(ctx context.Context, target Target) (report.Report, error)
 		fail(r.phases(ctx, target, &result, publish))
 	}
 	close(stop)
-	publishing.Wait()
+	r.awaitPublishers(ctx, &publishing, giveUp)
 	fail(r.catchUp(ctx))
 	stopWatching()
 	watching.Wait()
 	return result, context.Cause(ctx)
+}
+
+// awaitPublishers waits until the publishers have ended. It tells them to give up once the confirms have stopped for
+// Scenario.Drain, as they do with the quorum "all" while a broker is down.
+func (r *run) awaitPublishers(ctx context.Context, publishing *sync.WaitGroup, giveUp context.CancelCauseFunc) {
+	ended := make(chan struct{})
+	go func() {
+		publishing.Wait()
+		close(ended)
+	}()
+	err := until(ctx, func() bool { return base.IsClosed(ended) || r.confirmsHaveStopped() })
+	if err == nil && !base.IsClosed(ended) {
+		r.gaveUp = true
+		giveUp(errNoConfirms)
+	}
+	<-ended
+}
+
+// confirmsHaveStopped reports whether messages await their confirms, and none has come for Scenario.Drain.
+func (r *run) confirmsHaveStopped() bool {
+	return r.confirmGap.exceeds(r.Drain+r.publishers[0].interval) && sum(r.publishers, settledOf) < sum(r.publishers, sentOf)
+}
+
+// progress returns a function that describes the state of the run.
+func (r *run) progress() func() string {
+	at, confirmed, rate := now(), uint64(0), 0.0
+	return func() string {
+		total := sum(r.publishers, confirmedOf)
+		if took := time.Duration(now() - at); took >= time.Second {
+			at, confirmed, rate = now(), total, float64(total-confirmed)/took.Seconds()
+		}
+		phase := []string{warmingUp: "warming up", measuring: "measuring", draining: "verifying"}[r.phase.Load()]
+		text := fmt.Sprintf("%s, %d confirmed, %.0f/s", phase, total, rate)
+		if lost := r.reconnects.Load(); lost > 0 {
+			text += ", " + base.Plural(lost, "connection") + " lost"
+		}
+		return text
+	}
 }
 
 // limit returns the total number of messages that the given publisher sends, or 0 for no limit.
@@ -383,96 +474,6 @@ func (r *run) wait(ctx context.Context, duration time.Duration, confirmed uint64
 	start := time.Now()
 	return until(ctx, func() bool {
 		isOver := duration > 0 && time.Since(start) >= duration
-		return isOver || (sum(r.publishers, confirmedOf) >= confirmed && r.caughtUp(confirmed))
+		return isOver || r.confirmsHaveStopped() || (sum(r.publishers, settledOf) >= confirmed && r.caughtUp(confirmed))
 	})
-}
-
-func confirmedOf(p *publisher) uint64 { return p.confirmed.Load() + p.nacked.Load() }
-func sentOf(p *publisher) uint64      { return p.sent.Load() }
-func receivedOf(c *consumer) uint64   { return c.received.Load() }
-
-// sum adds up a counter over the publishers or the consumers.
-func sum[W any](workers []W, counter func(W) uint64) (total uint64) {
-	for _, w := range workers {
-		total += counter(w)
-	}
-	return total
-}
-
-// caughtUp reports whether the consumers have received the given number of messages, or have
-// received nothing for longer than Scenario.Drain. In the second case, run.verify reports the
-// missing messages.
-func (r *run) caughtUp(messages uint64) bool {
-	if r.FanOut {
-		messages *= uint64(r.queuesPerTopic())
-	}
-	r.deliveryGap.last.CompareAndSwap(0, now())
-	return len(r.consumers) == 0 || sum(r.consumers, receivedOf) >= messages ||
-		time.Duration(now()-r.deliveryGap.last.Load()) > r.Drain
-}
-
-// catchUp waits until the consumers have received all sent messages, or deliveries have stopped.
-func (r *run) catchUp(ctx context.Context) error {
-	return until(ctx, func() bool { return r.caughtUp(sum(r.publishers, sentOf)) })
-}
-
-// until checks the condition every millisecond until it holds. It returns the cause of ctx if ctx
-// ends first.
-func until(ctx context.Context, done func() bool) error {
-	poll := time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	for !done() {
-		select {
-		case <-poll.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
-// verify fills in the report's totals and problems.
-// REQUIRES: all workers are closed.
-func (r *run) verify(result *report.Report) {
-	sent := make([]uint64, len(r.publishers))
-	for i, p := range r.publishers {
-		sent[i] = p.sent.Load()
-		result.Total += sent[i]
-		result.Nacked += p.nacked.Load()
-	}
-	result.Confirm = report.Summarize(r.confirmLatency.merged())
-	result.EndToEnd = report.Summarize(r.deliveryLatency.merged())
-	if result.Nacked > 0 {
-		result.Problems = append(result.Problems, fmt.Sprintf("%d messages nacked", result.Nacked))
-	}
-	if r.Consumers == 0 {
-		return
-	}
-	for queue, seen := range r.ledgers() {
-		result.Redelivered += seen.counts.redelivered
-		result.Problems = append(result.Problems, seen.problems(r.sentTo(queue, sent))...)
-	}
-}
-
-// ledgers merges the consumers' records of received messages into one ledger. If Scenario.FanOut is
-// set, it returns one ledger per queue.
-func (r *run) ledgers() []*ledger {
-	ledgers := []*ledger{newLedger(len(r.publishers), r.id)}
-	for r.FanOut && len(ledgers) < r.Queues {
-		ledgers = append(ledgers, newLedger(len(r.publishers), r.id))
-	}
-	for i, c := range r.consumers {
-		ledgers[i%r.Queues%len(ledgers)].merge(c.seen)
-	}
-	return ledgers
-}
-
-// fault returns errVerification with the report's problems, or nil if there are none.
-func fault(r report.Report) error { return verificationError(r.Problems) }
-
-func verificationError(problems []string) error {
-	if len(problems) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %s", errVerification, strings.Join(problems, "; "))
 }

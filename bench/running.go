@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -106,22 +107,18 @@ func (t Target) check() error {
 // greetingTimeout bounds how long a broker may take to accept a connection.
 const greetingTimeout = 10 * time.Second
 
-// greet connects to each broker once, so that a wrong address fails before any measurement. It
-// returns the product and version that the last broker reports.
-func (t Target) greet() (version string, err error) {
-	for i, one := range t.URLs {
-		conn, err := amqp091.DialConfig(one, amqp091.Config{Dial: amqp091.DefaultDial(greetingTimeout)})
-		if err != nil {
-			return "", fmt.Errorf("bench: running broker %s: URL %d: %w", t.Name, i+1, err)
+// greet connects to each broker once, so that a wrong address fails before any measurement. It notes what the
+// brokers tell, and returns their product and version.
+func (t *Target) greet(ctx context.Context) (version string, _ error) {
+	t.setup.Addresses = nil
+	for i, g := range greetAll(ctx, t.URLs) {
+		if g.err != nil {
+			return "", fmt.Errorf("bench: running broker %s: URL %d: %w", t.Name, i+1, g.err)
 		}
-		product, _ := conn.Properties["product"].(string)
-		number, _ := conn.Properties["version"].(string)
-		version = strings.TrimSpace(product + " " + number)
-		if err := conn.Close(); err != nil {
-			return "", fmt.Errorf("bench: running broker %s: URL %d: %w", t.Name, i+1, err)
-		}
+		t.setup.Product, t.setup.Brokers = g.product, len(g.brokers)
+		t.setup.Addresses = append(t.setup.Addresses, addressOf(g.url))
 	}
-	return version, nil
+	return t.setup.Product, nil
 }
 
 // checkDriver returns an error if the driver can't connect to a running peer's URLs.
@@ -138,9 +135,20 @@ func (p Peer) checkDriver(by driver.Driver) error {
 }
 
 // withoutSecrets returns a copy of the command line that is safe to store. URLs of running brokers
-// are reduced to scheme and host.
+// are reduced to scheme and host, and the value of --url is left out.
 func withoutSecrets(arguments []string, peers []Peer) []string {
 	kept := slices.Clone(arguments)
+	for i, word := range arguments { // Without a scheme, an address in --url can't be told from its password.
+		name, _, hasValue := strings.Cut(word, "=")
+		if !slices.Contains([]string{"--url", "-url", "--u", "-u"}, name) {
+			continue
+		}
+		if hasValue {
+			kept[i] = name + "=…"
+		} else if i+1 < len(kept) {
+			kept[i+1] = "…"
+		}
+	}
 	for _, p := range peers {
 		if p.running == nil {
 			continue

@@ -22,6 +22,14 @@ func needProc(t *testing.T) {
 	}
 }
 
+// atURL is a Finder that knows only the flag --url.
+func atURL(c *cli.Context) (*Cluster, error) {
+	if !c.IsSet("url") {
+		return nil, nil
+	}
+	return &Cluster{URLs: strings.Split(c.String("url"), ",")}, nil
+}
+
 // The test only parses its URLs. Nothing listens at their addresses, and nothing connects to them.
 func TestRunningBrokersAreNamedWithURLsAndProcesses(t *testing.T) {
 	needProc(t)
@@ -86,7 +94,7 @@ func TestURLsAndPIDsAreValidatedBeforeConnecting(t *testing.T) {
 		"latency --url " + null.URLs[0] + ",nats://u:secret@" + address: "URL 2 is not an AMQP URL",
 		"run --pid 1073741824 --url " + null.URLs[0]:                    "no process 1073741824",
 	} {
-		app := &cli.App{Name: "bench", Commands: Command("./no-such-program").Subcommands, Writer: &strings.Builder{}}
+		app := &cli.App{Name: "bench", Commands: Command("./no-such-program", atURL).Subcommands, Writer: &strings.Builder{}}
 		err := app.RunContext(t.Context(), append([]string{"bench"}, strings.Fields(arguments)...))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: got error %v, want %q and no password", arguments, err, want)
@@ -100,6 +108,13 @@ func TestStoredCommandLineOmitsPasswords(t *testing.T) {
 	got := withoutSecrets([]string{"bench", "--against", list, "--against=" + list}, peers)
 	const kept = "old=/bin/sh,r=amqp://a:1,amqps://b,17"
 	if want := []string{"bench", "--against", kept, "--against=" + kept}; !slices.Equal(got, want) {
+		t.Errorf("the stored command line is %q, want %q", got, want)
+	}
+}
+
+func TestStoredCommandLineOmitsTheValueOfURL(t *testing.T) {
+	got := withoutSecrets(strings.Fields("run --url u:secret@a -u u:secret@a --url=u:secret@a --rate 5"), nil)
+	if want := strings.Fields("run --url … -u … --url=… --rate 5"); !slices.Equal(got, want) {
 		t.Errorf("the stored command line is %q, want %q", got, want)
 	}
 }

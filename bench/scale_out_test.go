@@ -18,10 +18,8 @@ import (
 	"github.com/mirrormq/mirrormq/bench/driver"
 	"github.com/mirrormq/mirrormq/bench/procstat"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
-	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/systemtest"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
-	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // defaultPeriod gives a broker 5 ms at a time, which is the slice in which Linux hands out a quota. Shorter
@@ -134,7 +132,7 @@ type scaleSample struct {
 func (r *scaleRun) measure(ctx context.Context, t *testing.T) error {
 	return withCluster(ctx, r.peer.Program, serveConfig(r.peer), r.brokers, func(c *launch.Cluster) error {
 		if r.peer.isBuild() {
-			if err := awaitPreferredLeaders(ctx, c); err != nil {
+			if err := awaitPreferredLeaders(ctx, apiOf(c.Brokers...)); err != nil {
 				return err
 			}
 		}
@@ -181,28 +179,6 @@ func warmUp(ctx context.Context, target Target) error {
 	s.WarmUp, s.Duration = 0, *scaleWarmUp*time.Duration(len(target.URLs))
 	_, err := Run(ctx, target, s)
 	return err
-}
-
-// awaitPreferredLeaders waits until a new cluster has agreed on its formats, and has spread its leaders.
-func awaitPreferredLeaders(ctx context.Context, c *launch.Cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	api := systemtest.API{URL: c.Brokers[0].HTTPURL(), User: "guest", Password: "guest"}
-	return wait.Poll(ctx, func() error {
-		var cluster apitypes.Cluster
-		if err := api.Get(ctx, "/api/cluster", &cluster); err != nil {
-			return err
-		}
-		if cluster.FormatLevel == 0 || cluster.RebalancesLeft > 0 {
-			return fmt.Errorf("the format level is %d, and %d copies must move", cluster.FormatLevel, cluster.RebalancesLeft)
-		}
-		for _, g := range cluster.Groups {
-			if g.Kind == "queues" && g.Leader != g.Preferred {
-				return fmt.Errorf("the leader of group %d is %q, want %s", g.ID, g.Leader, g.Preferred)
-			}
-		}
-		return nil
-	})
 }
 
 // limit moves each broker into its control group.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mirrormq/mirrormq/bench/driver"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Scenario describes the workload for Run.
@@ -77,7 +78,7 @@ type Scenario struct {
 	Duration time.Duration
 	Count    int
 	// Drain is how long consumers wait for another delivery. After that time, the messages that are
-	// still missing count as lost.
+	// still missing count as lost. It also bounds the wait for the last confirms, and for a new connection.
 	Drain time.Duration
 	// Rest is how long to wait after the last client disconnects before measuring the brokers' memory
 	// again; 0 skips that measurement.
@@ -102,6 +103,16 @@ func Latency() Scenario {
 	s.Name, s.Publishers, s.Consumers, s.Window = "latency", 1, 1, 1
 	s.WarmUp, s.Duration = 2*time.Second, 10*time.Second
 	return s
+}
+
+// describeLoad returns the clients and the messages as a phrase.
+func (s *Scenario) describeLoad() string {
+	pace := "at full speed"
+	if s.Rate > 0 {
+		pace = fmt.Sprintf("%g messages a second", s.Rate)
+	}
+	return fmt.Sprintf("%s with %d unconfirmed, %s, %s, %s bytes, %s",
+		base.Plural(s.Publishers, "publisher"), s.Window, base.Plural(s.Consumers, "consumer"), base.Plural(s.Queues, "queue"), s.Sizes, pace)
 }
 
 func (s *Scenario) validate() error {

@@ -32,7 +32,7 @@ func (r *run) snapshot(ctx context.Context, target Target) (snapshot, error) {
 		}
 	}
 	if len(target.PIDs) > 0 {
-		if s.broker, err = procstat.Of(target.PIDs...); err != nil {
+		if s.broker, err = procstat.Of(target.PIDs...); err != nil && len(target.spares) == 0 { // With spares, a broker may be gone.
 			return s, err
 		}
 	}
@@ -53,8 +53,10 @@ func (r *run) endMeasuring(ctx context.Context, target Target, before snapshot, 
 	result.Measured = time.Duration(s.at - before.at)
 	result.Confirmed = s.confirmed - before.confirmed
 	result.Consumed = s.consumed - before.consumed
-	result.BrokerCPU = s.broker.CPU - before.broker.CPU
-	result.Switches = s.broker.Switches - before.broker.Switches
+	if s.broker.CPU > 0 {
+		result.BrokerCPU = s.broker.CPU - before.broker.CPU
+		result.Switches = s.broker.Switches - before.broker.Switches
+	}
 	result.LoadCPU = s.load.CPU - before.load.CPU
 	result.RSS, result.PeakRSS = s.broker.RSS, s.broker.PeakRSS
 	if s.broker.PeakRSS > 0 && s.broker.Written >= 0 && before.broker.Written >= 0 {

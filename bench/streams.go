@@ -34,7 +34,7 @@ type streamCosts [3]streamCost
 
 // measureStreams plays the steps over AMQP 0-9-1, and on a new stream over the stream protocol.
 func (r *run) measureStreams(ctx context.Context, target Target) (report.Report, error) {
-	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1}
 	first, err := r.playStream(ctx, target, r.Driver, &result)
 	second := streamCosts{{-1, -1}, {-1, -1}, {-1, -1}}
 	if target.Driver != nil { // JetStream has one protocol, which is compared with both.

@@ -5,8 +5,12 @@ package bench
 import (
 	"fmt"
 	"io/fs"
+	"os"
 	"syscall"
 )
+
+// stopSignal and continueSignal pause a process, and let it go on.
+var stopSignal, continueSignal os.Signal = syscall.SIGSTOP, syscall.SIGCONT
 
 // diskBytes returns the size of a file's allocated blocks. A preallocated file counts in full. For a
 // sparse file, only the written parts count.

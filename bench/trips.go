@@ -26,7 +26,7 @@ const (
 // measureTrips times each step at each broker, in units of Scenario.Distance. It reports the best and the worst broker,
 // because those figures don't depend on which brokers happen to lead.
 func (r *run) measureTrips(ctx context.Context, target Target) (report.Report, error) {
-	result := report.Report{Broker: target.Name, Scenario: r.Name, Brokers: len(target.URLs), Written: -1, Fsyncs: -1, Allocations: -1}
+	result := report.Report{Broker: target.Name, Scenario: r.Name, Written: -1, Fsyncs: -1, Allocations: -1}
 	took := make([][]float64, len(trips.Steps)) // by step and broker
 	for _, url := range target.URLs {
 		times, err := timeSteps(ctx, url)

@@ -48,9 +48,9 @@ func (w *window) add(at int64) uint64 {
 	return w.mu.published
 }
 
-// confirm settles the tag. If multiple is set, it also settles all earlier tags. It passes the send
+// confirm settles the tag. If multiple is set, it also settles all earlier tags. It passes the tag and the send
 // time of every newly settled message to the callback.
-func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) error {
+func (w *window) confirm(tag uint64, multiple bool, each func(tag uint64, sentAt int64)) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if tag == 0 || tag > w.mu.published {
@@ -64,7 +64,7 @@ func (w *window) confirm(tag uint64, multiple bool, each func(sentAt int64)) err
 	for t := max(first, w.mu.oldest); t <= tag; t++ {
 		if at := w.sentAt[t%size].Swap(0); at != 0 {
 			w.mu.confirmed++
-			each(at)
+			each(t, at)
 		}
 	}
 	for w.mu.oldest <= w.mu.published && w.sentAt[w.mu.oldest%size].Load() == 0 {

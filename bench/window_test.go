@@ -43,7 +43,7 @@ func confirmSome(t *rapid.T, w *window, outstanding map[uint64]int64) {
 			delete(outstanding, candidate)
 		}
 	}
-	err := w.confirm(tag, multiple, func(at int64) {
+	err := w.confirm(tag, multiple, func(_ uint64, at int64) {
 		if !want[at] {
 			t.Fatalf("the message sent at time %d was wrongly settled by the confirm of tag %d (multiple=%t)", at, tag, multiple)
 		}
@@ -58,7 +58,7 @@ func TestConfirmOfUnknownTagIsAnError(t *testing.T) {
 	w := newWindow(4)
 	w.add(1)
 	for _, tag := range []uint64{0, 2} {
-		if err := w.confirm(tag, false, func(int64) {}); err == nil {
+		if err := w.confirm(tag, false, func(uint64, int64) {}); err == nil {
 			t.Errorf("the confirm of tag %d was accepted, want an error", tag)
 		}
 	}

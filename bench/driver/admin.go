@@ -50,6 +50,9 @@ func (t Topology) Arguments() amqp091.Table {
 			arguments[name] = value
 		}
 	}
+	if t.Expires > 0 && t.QueueType != "stream" {
+		arguments["x-expires"] = t.Expires.Milliseconds()
+	}
 	return arguments
 }
 
@@ -57,7 +60,7 @@ func (t Topology) Arguments() amqp091.Table {
 // exchange, and binds the queues to it.
 func (a *amqpAdmin) Declare(t Topology) error {
 	if t.Exchange != "" {
-		if err := a.ch.ExchangeDeclare(t.Exchange, t.exchangeKind(), true, false, false, false, nil); err != nil {
+		if err := a.ch.ExchangeDeclare(t.Exchange, t.exchangeKind(), true, t.Expires > 0, false, false, nil); err != nil {
 			return fmt.Errorf("driver: declare %s: %w", t.Exchange, err)
 		}
 	}

@@ -1,8 +1,14 @@
 // Package driver has the load generator's clients. AMQP091 is the client that a Go user would
 // choose. The client Lean uses less CPU time, which leaves more for the broker under test. JetStream
 // talks to NATS servers, which don't speak AMQP. MQTT talks to brokers of MQTT 5, and Stream uses
-// RabbitMQ's stream protocol. AMQP10 is a lean client of AMQP 1.0. The package measures nothing itself.
+// RabbitMQ's stream protocol. AMQP10 is a lean client of AMQP 1.0. SDK is MirrorMQ's own client.
+// The package measures nothing itself.
 package driver
+
+import (
+	"fmt"
+	"time"
+)
 
 // Driver connects to a broker. Each Open method creates a new connection.
 type Driver interface {
@@ -18,6 +24,27 @@ type Driver interface {
 	OpenConsumer(url string, from Route, prefetch int, deliver func(Delivery)) (Consumer, error)
 }
 
+// Name returns a driver's name in reports.
+func Name(d Driver) string {
+	switch d.(type) {
+	case AMQP091:
+		return "amqp091-go"
+	case Lean:
+		return "lean"
+	case SDK:
+		return "Go SDK"
+	case AMQP10:
+		return "lean AMQP 1.0"
+	case MQTT:
+		return "lean MQTT"
+	case Stream:
+		return "lean stream protocol"
+	case JetStream:
+		return "nats.go"
+	}
+	return fmt.Sprintf("%T", d)
+}
+
 // Topology lists the objects that a run declares at its start and deletes at its end.
 type Topology struct {
 	// Queues are durable. With an Exchange, every queue gets every message. Otherwise publishers
@@ -31,6 +58,9 @@ type Topology struct {
 	// MaxUnacked limits the unacked messages of all consumers of a queue together. It is used for
 	// brokers that have such a limit per queue.
 	MaxUnacked int
+	// Expires, unless it is 0, lets an AMQP broker delete the objects by itself once they have been unused for this long.
+	// A stream can't expire.
+	Expires time.Duration
 }
 
 // Route is a message's destination: the Exchange, or the Queue if Exchange is "". Consumers always

@@ -159,6 +159,9 @@ func call[M amqp.Method](c *leanConn) (M, error) {
 func unexpected(m amqp.Method) error {
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
+		if m.ReplyCode == amqp091.ConnectionForced {
+			return fmt.Errorf("%w: %s", errSentAway, m.ReplyText)
+		}
 		return fmt.Errorf("driver: the broker closed the connection: %d %s", m.ReplyCode, m.ReplyText)
 	case *amqp.ChannelClose:
 		return fmt.Errorf("driver: the broker closed the channel: %d %s", m.ReplyCode, m.ReplyText)
@@ -183,7 +186,7 @@ func (c *leanConn) readAll(handle func(amqp.Frame) error) error {
 	for {
 		frame, err := c.reader.Next()
 		if errors.Is(err, io.EOF) {
-			return errors.New("driver: the broker closed the socket")
+			return fmt.Errorf("driver: the broker closed the socket: %w", err)
 		}
 		if err != nil {
 			return fmt.Errorf("driver: read: %w", err)
@@ -224,6 +227,7 @@ func (c *leanSocket) closeWith(frame []byte) error {
 	if c.closing.Swap(true) {
 		return nil
 	}
+	_ = c.conn.SetWriteDeadline(time.Now().Add(leanTimeout)) // A write to a silent broker may hold the lock.
 	c.mu.Lock()
 	c.out = append(c.out, frame...)
 	// If the broker is gone, the flush fails. The channel from Failed has already reported the loss.

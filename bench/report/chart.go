@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -113,7 +114,7 @@ func percentileChart(title string, all []series) chart {
 		c.XTicks = append(c.XTicks, tick{x.at(nines(percentile)), label})
 	}
 	for value := low; value <= high*1.01; value *= 10 {
-		c.YTicks = append(c.YTicks, tick{y.at(value), fmt.Sprintf("%g ms", value)})
+		c.YTicks = append(c.YTicks, tick{y.at(value), axisLabel(value, "ms")})
 	}
 	c.draw(all, x, y)
 	return c
@@ -140,7 +141,7 @@ func timeChart(title string, all []series, marks []tick) chart {
 	c := chart{Title: title}
 	xStep, _ := niceStep(end)
 	for value := 0.0; value <= end; value += xStep {
-		c.XTicks = append(c.XTicks, tick{x.at(value), fmt.Sprintf("%g s", value)})
+		c.XTicks = append(c.XTicks, tick{x.at(value), axisLabel(value, "s")})
 	}
 	for value := 0.0; value <= high*1.001; value += step {
 		c.YTicks = append(c.YTicks, tick{y.at(value), thousands(value) + "/s"})
@@ -150,6 +151,11 @@ func timeChart(title string, all []series, marks []tick) chart {
 	}
 	c.draw(all, x, y)
 	return c
+}
+
+// axisLabel rounds a tick's value, which is a sum or a product of inexact steps.
+func axisLabel(value float64, unit string) string {
+	return strconv.FormatFloat(digits(value), 'f', -1, 64) + " " + unit
 }
 
 func (c *chart) draw(all []series, x, y axis) {

@@ -2,6 +2,7 @@ package report
 
 import (
 	"math"
+	"slices"
 	"testing"
 )
 
@@ -56,5 +57,15 @@ func TestBarsLeaveRoomForTheLongestLabel(t *testing.T) {
 				t.Errorf("%s: the bar is %+v, want it between label and value, with its dot at its end", name, one)
 			}
 		}
+	}
+}
+
+func TestAxisLabelsAreRound(t *testing.T) {
+	var labels []string
+	for _, tick := range timeChart("", []series{{points: []point{{0, 1}, {1.1, 1}}}}, nil).XTicks {
+		labels = append(labels, tick.Label)
+	}
+	if want := []string{"0 s", "0.2 s", "0.4 s", "0.6 s", "0.8 s", "1 s"}; !slices.Equal(labels, want) {
+		t.Errorf("the labels are %q, want %q", labels, want)
 	}
 }

@@ -12,7 +12,9 @@ import (
 type Comparison struct {
 	Scenario string
 	What     string // describes the scenario
-	Reports  [][]Report
+	// Names labels the columns, if their reports are all of one broker.
+	Names   []string `json:",omitempty"`
+	Reports [][]Report
 }
 
 // Figure is one number of a report.
@@ -162,6 +164,9 @@ func (c Comparison) Write(w io.Writer) error {
 
 // broker returns the name of the i-th broker.
 func (c Comparison) broker(i int) string {
+	if i < len(c.Names) {
+		return c.Names[i]
+	}
 	if len(c.Reports[i]) == 0 {
 		return "-"
 	}

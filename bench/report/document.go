@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Document holds the results of one run of the command "compare", and the context needed to judge and
+// Document holds the results of one command, and the context needed to judge and
 // repeat that run.
 type Document struct {
 	When time.Time

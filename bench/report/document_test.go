@@ -23,7 +23,7 @@ func failover(t *testing.T) Document {
 			testsupport.Must(t, h.RecordValue(int64(factor)*(100+i)))
 		}
 		r := Report{
-			Broker: broker, Scenario: "failover", Brokers: 2, Copies: 1, Measured: 10 * time.Second,
+			Broker: broker, Scenario: "failover", Setup: Setup{Brokers: 3, Copies: 3, AckQuorum: "all", Client: "lean"}, FanOut: 1, Measured: 10 * time.Second,
 			Confirmed: 9000 / factor, Consumed: 9000 / factor, BrokerCPU: time.Second, PeakRSS: 100 << 20, Written: -1, Fsyncs: 450,
 			KilledAt: 5 * time.Second, ConfirmGap: time.Duration(factor) * 50 * time.Millisecond,
 			Confirm: Summarize(h), EndToEnd: Summarize(h),
@@ -80,7 +80,7 @@ func TestHTMLPageIsSelfContained(t *testing.T) {
 	var text strings.Builder
 	testsupport.Must(t, failover(t).WriteHTML(&text))
 	page := text.String()
-	for _, want := range []string{"&lt;theirs&gt;, round 1: 7 messages lost", "leader killed", "a leader is killed", "p99.9", `<path class="line b1" d="M`, "2.57 (2.00–3.00)"} {
+	for _, want := range []string{"&lt;theirs&gt;, round 1: 7 messages lost", "ours: 3 brokers started by bench, 3 copies, ack quorum all, client lean", "leader killed", "a leader is killed", "p99.9", `<path class="line b1" d="M`, "2.57 (2.00–3.00)"} {
 		testsupport.ExpectText(t, "the page", page, want)
 	}
 	for _, bad := range []string{"http://", "https://", "src=", "url(", "<theirs>", "NaN", "Inf", "ZgotmplZ"} {

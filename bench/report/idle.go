@@ -49,6 +49,6 @@ func (i Idle) String() string {
 
 // idleText formats the report of an idle scenario for Write.
 func (r Report) idleText() string {
-	return fmt.Sprintf("%s (%d): %s\n  no client    %s\n  %d idle connections, %d queues\n               %s\n",
-		r.Broker, max(r.Brokers, 1), r.Scenario, r.Alone, r.Connections, r.Queues, r.Connected)
+	return fmt.Sprintf("%s (%d): %s\n  measured     %s\n  no client    %s\n  %d idle connections, %d queues\n               %s\n",
+		r.Broker, max(r.Brokers, 1), r.Scenario, r.Describe(), r.Alone, r.Connections, r.Queues, r.Connected)
 }

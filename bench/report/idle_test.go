@@ -12,7 +12,7 @@ import (
 // idle returns a report of an idle broker. Without clients, the broker uses the given CPU percentage
 // and memory; with clients, it uses twice as much. A percentage of 0 means that the usage is unknown.
 func idle(broker string, percent, mib int64) Report {
-	r := Report{Broker: broker, Scenario: "idle", Brokers: 3, Connections: 5, Queues: 7, Written: -1, Fsyncs: -1, Allocations: -1}
+	r := Report{Broker: broker, Scenario: "idle", Setup: Setup{Brokers: 3, Client: "lean"}, Connections: 5, Queues: 7, Written: -1, Fsyncs: -1, Allocations: -1}
 	if percent > 0 {
 		r.Alone = Idle{Measured: 10 * time.Second, CPU: time.Duration(percent) * 100 * time.Millisecond, RSS: mib << 20}
 		r.Connected = Idle{Measured: 10 * time.Second, CPU: 2 * r.Alone.CPU, RSS: 2 * r.Alone.RSS}
@@ -40,10 +40,11 @@ func TestIdleBrokersHaveCPUTimeAndMemoryAndNoRate(t *testing.T) {
 }
 
 func TestIdleReportText(t *testing.T) {
+	const measured = "measured 3 brokers started by bench, copies unknown, ack quorum unknown, client lean "
 	for want, r := range map[string]Report{
-		"ours (3): idle no client 3.00% of a core over 10.0 s; RSS 100 MiB " +
+		"ours (3): idle " + measured + "no client 3.00% of a core over 10.0 s; RSS 100 MiB " +
 			"5 idle connections, 7 queues 6.00% of a core over 10.0 s; RSS 200 MiB": idle("ours", 3, 100),
-		"far (3): idle no client not known 5 idle connections, 7 queues not known": idle("far", 0, 0),
+		"far (3): idle " + measured + "no client not known 5 idle connections, 7 queues not known": idle("far", 0, 0),
 	} {
 		var out strings.Builder
 		if err := r.Write(&out); err != nil || words(out.String()) != want {

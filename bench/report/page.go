@@ -15,36 +15,58 @@ var pageText string
 
 // WriteHTML writes a self-contained page with inline SVG charts.
 func (d Document) WriteHTML(w io.Writer) error {
-	page, err := template.New("page").Parse(pageText)
-	if err != nil {
-		return err
+	if len(d.Comparisons) == 1 && len(d.Comparisons[0].Reports) == 1 {
+		return d.view("Benchmark of " + d.Comparisons[0].broker(0)).write(w)
 	}
-	view := pageView{Document: d, Date: d.When.Format(time.RFC1123), CommandLine: strings.Join(d.Command, " ")}
+	return d.view("MirrorMQ beside other brokers").write(w)
+}
+
+func (d Document) view(title string) pageView {
+	view := pageView{Document: d, Title: title, Date: d.When.Format(time.RFC1123), CommandLine: strings.Join(d.Command, " ")}
 	for _, c := range d.Comparisons {
 		view.Scenarios = append(view.Scenarios, viewOf(c))
 		for i := len(view.Colors); i < len(c.Reports); i++ {
 			view.Colors = append(view.Colors, i%10)
 		}
 	}
-	return page.Execute(w, view)
+	return view
 }
 
 type pageView struct {
 	Document
-	Date, CommandLine string
+	Title, Date, CommandLine string
+	// Summary may be nil.
+	Summary *summary
 	// Colors holds each broker's index into the palette of ten colors.
 	Colors    []int
 	Scenarios []scenarioView
 }
 
+// summary stands above the scenarios. The first row of its table is the head.
+type summary struct {
+	Picture template.URL
+	Table   [][]string
+	Notes   []string
+}
+
+func (v pageView) write(w io.Writer) error {
+	page, err := template.New("page").Parse(pageText)
+	if err != nil {
+		return err
+	}
+	return page.Execute(w, v)
+}
+
 type scenarioView struct {
 	Name, What string
 	Brokers    []string
-	Rounds     int
-	Bars       []bars
-	Charts     []chart
-	Rows       []row
-	Problems   []string
+	// Setups says for each broker what was measured.
+	Setups   []string
+	Rounds   int
+	Bars     []bars
+	Charts   []chart
+	Rows     []row
+	Problems []string
 }
 
 // row is the table row of one measured figure. Its cells are in the order of the brokers.
@@ -56,7 +78,7 @@ type row struct {
 type cell struct{ Value, Ratio string }
 
 // barFigures lists the figures that get a bar chart. The others appear only in the table.
-var barFigures = []string{"rate", "cpu_us", "confirm_p99_ms", "peak_mib", "confirm_gap_ms", "delivery_gap_ms",
+var barFigures = []string{"rate", "cpu_us", "confirm_p50_ms", "confirm_p99_ms", "peak_mib", "confirm_gap_ms", "delivery_gap_ms",
 	"idle_cpu_percent", "connected_cpu_percent", "idle_mib", "connected_mib", "rested_mib"}
 
 func viewOf(c Comparison) scenarioView {
@@ -64,9 +86,15 @@ func viewOf(c Comparison) scenarioView {
 	for i, reports := range c.Reports {
 		v.Brokers = append(v.Brokers, c.broker(i))
 		v.Rounds = max(v.Rounds, len(reports))
+		if len(reports) > 0 {
+			v.Setups = append(v.Setups, c.broker(i)+": "+reports[0].Describe())
+		}
 		for round, r := range reports {
+			if r.Reconnects > 0 && r.KilledAt == 0 {
+				v.Problems = append(v.Problems, fmt.Sprintf("%s, round %d: %s", c.broker(i), round+1, r.pauseText()))
+			}
 			for _, problem := range r.Problems {
-				v.Problems = append(v.Problems, fmt.Sprintf("%s, round %d: %s", r.Broker, round+1, problem))
+				v.Problems = append(v.Problems, fmt.Sprintf("%s, round %d: %s", c.broker(i), round+1, problem))
 			}
 		}
 	}

@@ -33,7 +33,7 @@ func (c Comparison) figures() []Figure {
 
 // patternText formats a report with patterns for Write. The rates appear in the comparison's table.
 func (r Report) patternText() string {
-	head := fmt.Sprintf("%s (%d): %s, %d rows\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns))
+	head := fmt.Sprintf("%s (%d): %s, %d rows\n  measured     %s\n", r.Broker, max(r.Brokers, 1), r.Scenario, len(r.Patterns), r.Describe())
 	if r.Scenario == RoundTrips { // Its steps verify no messages.
 		return head
 	}

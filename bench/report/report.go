@@ -11,6 +11,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/mirrormq/mirrormq/bench/procstat"
+	"github.com/mirrormq/mirrormq/internal/base"
 )
 
 // Latency summarizes a distribution of latencies.
@@ -49,14 +50,14 @@ func (l Latency) String() string {
 
 // Report holds the results of one run.
 type Report struct {
-	// Broker and Scenario identify the run. Brokers is the number of brokers that clients used.
+	// Broker and Scenario identify the run.
 	Broker, Scenario string
-	Brokers          int
+	Setup
 	// Measured is the length of the measurement. Confirmed and Consumed count the messages during it.
-	// Copies says how often each message should be consumed.
+	// FanOut says how often each message should be consumed.
 	Measured            time.Duration
 	Confirmed, Consumed uint64
-	Copies              int
+	FanOut              int
 	// Filled is how long it took to publish a backlog, and Drained is how long it took to consume it.
 	// Both are zero if the run published and consumed at the same time.
 	Filled, Drained time.Duration
@@ -93,11 +94,22 @@ type Report struct {
 	// KilledAt is when a broker was killed. ConfirmGap and DeliveryGap are the longest times without
 	// a confirm and without a delivery after that. All are zero if no broker was killed.
 	KilledAt, ConfirmGap, DeliveryGap time.Duration
+	// Stalled is set if no message that was sent after the kill had a confirm when the measurement ended.
+	Stalled bool `json:",omitempty"`
+	// Pause is the longest time without a confirm. It is 0 for a backlog.
+	Pause time.Duration
+	// Reconnects counts the connections that clients lost and replaced.
+	Reconnects uint64
+	// LeaderMoved is set if the run has placed its clients by the queue's leader, and another broker led at the end.
+	LeaderMoved bool `json:",omitempty"`
 	// Course holds samples of the rates, in time order.
 	Course []Moment
 	// Total counts all messages sent, including those of the warm-up. The counts of nacked and
 	// redelivered messages also include the warm-up.
 	Total, Nacked, Redelivered uint64
+	// Unconfirmed counts the messages without an answer, because their connection was lost or the run ended. Lost counts
+	// the confirmed messages that never arrived, once for each queue.
+	Unconfirmed, Lost uint64
 	// Problems describes each verification failure.
 	Problems []string
 }
@@ -125,7 +137,7 @@ func (r Report) through() float64 {
 	if r.Consumed == 0 {
 		return float64(r.Confirmed)
 	}
-	return (float64(r.Confirmed) + float64(r.Consumed)/float64(max(r.Copies, 1))) / 2
+	return (float64(r.Confirmed) + float64(r.Consumed)/float64(max(r.FanOut, 1))) / 2
 }
 
 // CPUPerMessage returns the broker's CPU time per message, from publish to ack.
@@ -189,6 +201,7 @@ func (r Report) Write(w io.Writer) error {
 	seconds := r.Measured.Seconds()
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s (%d): %s over %.1f s\n", r.Broker, max(r.Brokers, 1), r.Scenario, seconds)
+	fmt.Fprintf(&b, "  measured     %s\n", r.Describe())
 	fmt.Fprintf(&b, "  throughput   %.0f msgs/s (confirmed %.0f/s, consumed %.0f/s)\n",
 		r.Rate(), float64(r.Confirmed)/seconds, float64(r.Consumed)/seconds)
 	fmt.Fprintf(&b, "  confirm      %s\n", r.Confirm)
@@ -211,6 +224,12 @@ func (r Report) Write(w io.Writer) error {
 		fmt.Fprintf(&b, "  failover     killed at %.1f s; longest without a confirm %s, without a delivery %s\n",
 			r.KilledAt.Seconds(), milliseconds(r.ConfirmGap), milliseconds(r.DeliveryGap))
 	}
+	if r.Stalled {
+		b.WriteString("               the confirms had not resumed when the run ended\n")
+	}
+	if r.KilledAt == 0 && r.Pause > 0 {
+		fmt.Fprintf(&b, "  pause        %s\n", r.pauseText())
+	}
 	if r.LoadCPU > 0 {
 		fmt.Fprintf(&b, "  load         %.1f µs CPU per message, %.0f%% of a core\n",
 			microseconds(perMessage(r.LoadCPU, r.through())), 100*r.LoadCPU.Seconds()/seconds)
@@ -220,11 +239,22 @@ func (r Report) Write(w io.Writer) error {
 	return err
 }
 
-func (r Report) verdict() string {
-	if len(r.Problems) == 0 {
-		return fmt.Sprintf("%d messages, once each, in order, intact", r.Total)
+func (r Report) pauseText() string {
+	text := "longest without a confirm " + milliseconds(r.Pause)
+	if r.Reconnects > 0 {
+		text += fmt.Sprintf("; %s lost and replaced", base.Plural(r.Reconnects, "connection"))
 	}
-	return "WRONG: " + strings.Join(r.Problems, "; ")
+	return text
+}
+
+func (r Report) verdict() string {
+	switch {
+	case len(r.Problems) > 0:
+		return "WRONG: " + strings.Join(r.Problems, "; ")
+	case r.Reconnects > 0 || r.Unconfirmed > 0:
+		return fmt.Sprintf("%d confirmed messages, none lost, intact; %d unconfirmed, %d redelivered", r.Total-r.Unconfirmed, r.Unconfirmed, r.Redelivered)
+	}
+	return fmt.Sprintf("%d messages, once each, in order, intact", r.Total)
 }
 
 func milliseconds(d time.Duration) string { return fmt.Sprintf("%.2f ms", microseconds(d)/1000) }

@@ -46,6 +46,13 @@ var layouts = map[string]help.Layout{
 	}},
 	"bench run":     benchLayout,
 	"bench latency": benchLayout,
+	"bench quorums": {
+		First: []string{"rate", "duration", "warm-up", "publishers", "size", "window"},
+		Groups: []help.Group{
+			{Title: "Results", Flags: []string{"html", "svg", "markdown", "json"}},
+			{Title: "Brokers that bench starts", Flags: []string{"brokers", "delay", "binary", "dir"}},
+		},
+	},
 	"bench idle":    {Groups: benchBrokers},
 	"bench backlog": {First: []string{"messages", "size", "kill"}, Groups: benchBrokers[:1]},
 	"bench pinned":  {First: []string{"bytes", "size", "settle"}, Groups: benchBrokers},
@@ -79,7 +86,7 @@ var (
 
 var (
 	benchLayout = help.Layout{
-		First:  []string{"duration", "publishers", "consumers", "size", "rate", "brokers"},
+		First:  []string{"duration", "publishers", "consumers", "size", "rate", "brokers", "delay", "html"},
 		Groups: append([]help.Group{benchLoad, benchTiming}, benchBrokers...),
 	}
 	benchLoad = help.Group{Title: "Load", Flags: []string{

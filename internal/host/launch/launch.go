@@ -87,6 +87,8 @@ type Config struct {
 	// Relay, if set, is called with each member's port for its peers. It returns the port of 127.0.0.1 that the
 	// peers dial instead. It works only for MirrorMQ.
 	Relay func(port int) (int, error)
+	// EndsWithParent lets Linux kill the broker if this process dies. The caller's goroutine must not be locked to its thread.
+	EndsWithParent bool
 	// name is the broker's name in its cluster. members lists all brokers including this one, and is
 	// empty for a standalone broker. secret is shared by all members.
 	name    string
@@ -141,6 +143,9 @@ func start(program Program, c Config) (*Broker, error) {
 		words := slices.Concat(c.Enter(), cmd.Args)
 		entering := exec.Command(words[0], words[1:]...)
 		cmd.Path, cmd.Args, cmd.Err = entering.Path, entering.Args, entering.Err
+	}
+	if c.EndsWithParent && cmd.SysProcAttr == nil {
+		endWithParent(cmd)
 	}
 	process, err := Run(cmd, c.outputFile())
 	if err != nil {

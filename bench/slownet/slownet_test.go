@@ -1,4 +1,4 @@
-package bench
+package slownet
 
 import (
 	"fmt"
@@ -16,7 +16,10 @@ func TestEachPieceIsDelayedByItself(t *testing.T) {
 		const delay, gap = 10 * time.Millisecond, time.Millisecond
 		from, sender := io.Pipe()
 		receiver, to := io.Pipe()
-		go copyLate(to, from, delay)
+		go copyLate(to, from, delay, func(d time.Duration) error {
+			<-time.After(d)
+			return nil
+		})
 		began := time.Now()
 		for piece := range byte(3) {
 			_, err := sender.Write([]byte{piece})
@@ -40,8 +43,8 @@ func TestASlowNetworkDelaysBothWaysAndClosesItsConnections(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testsupport.Must(t, err)
 	defer listener.Close()
-	network := newSlowNetwork(roundTrip)
-	port, err := network.relay(listener.Addr().(*net.TCPAddr).Port)
+	network := New(roundTrip)
+	port, err := network.Relay(listener.Addr().(*net.TCPAddr).Port)
 	testsupport.Must(t, err)
 	near, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	testsupport.Must(t, err)
@@ -60,7 +63,7 @@ func TestASlowNetworkDelaysBothWaysAndClosesItsConnections(t *testing.T) {
 	if took := time.Since(began); took < roundTrip || string(message) != "ping" {
 		t.Errorf("got %q after %s, want ping after at least %s", message, took, roundTrip)
 	}
-	network.close()
+	network.Close()
 	if _, err := near.Read(message); err == nil {
 		t.Error("a read succeeded after the close, want an error")
 	}

@@ -1,4 +1,4 @@
-package bench
+package alarm
 
 import (
 	"fmt"
@@ -8,20 +8,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alarm sleeps with microsecond precision. Go's timers can be a millisecond late in an idle
+// Alarm sleeps with microsecond precision. Go's timers can be a millisecond late in an idle
 // process, and that delay would count as broker latency.
-type alarm struct{ timer *os.File }
+type Alarm struct{ timer *os.File }
 
-func newAlarm() (*alarm, error) {
+// New returns an alarm, which the caller must close.
+func New() (*Alarm, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("bench: timer: %w", err)
+		return nil, fmt.Errorf("alarm: timer: %w", err)
 	}
-	return &alarm{os.NewFile(uintptr(fd), "timer")}, nil
+	return &Alarm{os.NewFile(uintptr(fd), "timer")}, nil
 }
 
-// sleep waits for d, which must be positive.
-func (a *alarm) sleep(d time.Duration) error {
+// Sleep waits for d, which must be positive.
+func (a *Alarm) Sleep(d time.Duration) error {
 	raw, err := a.timer.SyscallConn()
 	if err != nil {
 		return err
@@ -38,9 +39,9 @@ func (a *alarm) sleep(d time.Duration) error {
 		_, err = a.timer.Read(times[:])
 	}
 	if err != nil {
-		return fmt.Errorf("bench: timer: %w", err)
+		return fmt.Errorf("alarm: timer: %w", err)
 	}
 	return nil
 }
 
-func (a *alarm) close() error { return a.timer.Close() }
+func (a *Alarm) Close() error { return a.timer.Close() }

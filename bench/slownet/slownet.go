@@ -1,4 +1,5 @@
-package bench
+// Package slownet puts a delay between brokers on one machine.
+package slownet
 
 import (
 	"bytes"
@@ -8,20 +9,23 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/mirrormq/mirrormq/bench/alarm"
 )
 
-// slowNetwork relays TCP connections on loopback, and delays their bytes. It needs no privileges.
-type slowNetwork struct {
+// Network relays TCP connections on loopback, and delays their bytes. It needs no privileges.
+type Network struct {
 	oneWay  time.Duration
 	running sync.WaitGroup
 	// stops has a function for each relay, which closes its listener and its connections.
 	stops []context.CancelFunc
 }
 
-func newSlowNetwork(roundTrip time.Duration) *slowNetwork { return &slowNetwork{oneWay: roundTrip / 2} }
+// New returns a network that adds the given time to each round trip. The caller must close it.
+func New(roundTrip time.Duration) *Network { return &Network{oneWay: roundTrip / 2} }
 
-// relay opens a free port that leads to the given one, and returns it.
-func (n *slowNetwork) relay(port int) (int, error) {
+// Relay opens a free port that leads to the given one, and returns it.
+func (n *Network) Relay(port int) (int, error) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return 0, err
@@ -39,8 +43,8 @@ func (n *slowNetwork) relay(port int) (int, error) {
 	return listener.Addr().(*net.TCPAddr).Port, nil
 }
 
-// close ends all relays, and waits for their goroutines.
-func (n *slowNetwork) close() {
+// Close ends all relays, and waits for their goroutines.
+func (n *Network) Close() {
 	for _, stop := range n.stops {
 		stop()
 	}
@@ -48,7 +52,7 @@ func (n *slowNetwork) close() {
 }
 
 // serve relays one connection, until one of its directions ends or ctx does.
-func (n *slowNetwork) serve(ctx context.Context, near net.Conn, port int) {
+func (n *Network) serve(ctx context.Context, near net.Conn, port int) {
 	defer near.Close()
 	far, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
@@ -59,15 +63,20 @@ func (n *slowNetwork) serve(ctx context.Context, near net.Conn, port int) {
 	defer end()
 	for _, way := range [][2]net.Conn{{near, far}, {far, near}} {
 		n.running.Go(func() {
-			copyLate(way[1], way[0], n.oneWay)
-			end()
+			defer end()
+			timer, err := alarm.New() // Go's own timers would add up to a millisecond.
+			if err != nil {
+				return // The peer will dial again.
+			}
+			defer timer.Close()
+			copyLate(way[1], way[0], n.oneWay, timer.Sleep)
 		})
 	}
 	<-ctx.Done()
 }
 
 // copyLate writes each piece that it reads after the delay, and reads on meanwhile. It returns once the reader has ended.
-func copyLate(to io.Writer, from io.Reader, delay time.Duration) {
+func copyLate(to io.Writer, from io.Reader, delay time.Duration, sleep func(time.Duration) error) {
 	const maxPieces, maxPiece = 1024, 32 << 10
 	type piece struct {
 		bytes []byte
@@ -82,7 +91,9 @@ func copyLate(to io.Writer, from io.Reader, delay time.Duration) {
 		}
 	}()
 	for p := range pieces {
-		time.Sleep(time.Until(p.due))
+		if wait := time.Until(p.due); wait > 0 && sleep(wait) != nil {
+			time.Sleep(time.Until(p.due))
+		}
 		_, _ = to.Write(p.bytes) // If the connection has broken, the other direction ends the relay.
 	}
 }

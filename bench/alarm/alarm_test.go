@@ -1,4 +1,4 @@
-package bench
+package alarm
 
 import (
 	"testing"
@@ -8,16 +8,16 @@ import (
 )
 
 func TestAnAlarmNeverEndsEarly(t *testing.T) {
-	a, err := newAlarm()
+	a, err := New()
 	testsupport.Must(t, err)
 	for _, d := range []time.Duration{1, 300 * time.Microsecond, 2 * time.Millisecond} {
 		began := time.Now()
-		testsupport.Must(t, a.sleep(d))
+		testsupport.Must(t, a.Sleep(d))
 		if took := time.Since(began); took < d {
-			t.Errorf("sleep(%v) returned early, after %v", d, took)
+			t.Errorf("Sleep(%v) returned early, after %v", d, took)
 		}
 	}
-	if err := a.close(); err != nil {
+	if err := a.Close(); err != nil {
 		t.Error(err)
 	}
 }
