@@ -46,7 +46,7 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	// mayDeliver sets this flag again if the next message still lies above the high-water mark.
 	dq.awaitsReserve = false
-	for c := dq.nextConsumer(); c != nil && !dq.state.isLeaving(); c = dq.nextConsumer() {
+	for c := dq.nextConsumer(); c != nil && !dq.state.holdsBack(); c = dq.nextConsumer() {
 		id, r, found := d.remover.nextUnexpired(dq)
 		if found && dq.ordersByKey() {
 			// This may choose another consumer, because a key's messages go only to its holder.
@@ -76,8 +76,8 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	}
 }
 
-// isLeaving reports whether a move keeps the queue from delivering in this group.
-func (q *queueState) isLeaving() bool { return q.fence.sealed || q.departed }
+// holdsBack reports whether a move or an operator keeps the queue from delivering in this group.
+func (q *queueState) holdsBack() bool { return q.fence.sealed || q.departed || q.settings.Paused }
 
 // waitForChannel moves a consumer to the list of those that wait for room in their channel's prefetch.
 func (c *consumer) waitForChannel() {
@@ -145,7 +145,7 @@ func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, 
 //
 // If ok is false, the result "remaining" says whether to retry:
 //   - If it is 0, the channel can get nothing. The queue is missing, has no ready message, or holds its messages back
-//     because of its departure to another group, order by key, or the memory limit of pending_limit.go.
+//     because of a pause, its departure to another group, order by key, or the memory limit of pending_limit.go.
 //   - Otherwise the next message lies above the high-water mark, or is withheld in an arriving queue. The caller may
 //     retry once the ops from AppendReserves have raised the mark, or once the queue has arrived.
 func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery Delivery, remaining uint64, ok bool) {
@@ -162,7 +162,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
-	if dq.state.isLeaving() {
+	if dq.state.holdsBack() {
 		return Delivery{}, 0, false
 	}
 	// The consumers may be waiting because the queue's next message lies above its high-water mark. This call can

@@ -7,7 +7,7 @@ import "github.com/mirrormq/mirrormq/internal/model/entry"
 // consume with a negative priority, so that the demand of one link never starts another link.
 func (d *Dispatcher) HasDemand(q entry.QueueID) bool {
 	dq := d.find(q)
-	if dq == nil || dq.ready() > 0 {
+	if dq == nil || dq.ready() > 0 || dq.state.settings.Paused {
 		return false
 	}
 	// serviceQueue has one list of consumers for each priority, highest first.

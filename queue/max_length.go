@@ -180,6 +180,9 @@ func (dq *dispatchQueue) capacity() (capacity uint64) {
 	if (dq.order != nil || dq.atLimit) && dq.ready() > 0 {
 		return 0
 	}
+	if dq.state.settings.Paused {
+		return 0
+	}
 	for _, c := range dq.consumers {
 		if c.canReceive() {
 			capacity += uint64(c.capacity())

@@ -67,6 +67,10 @@ type Settings struct {
 	// Revised needs format level 8, and selects that level's rules. A byte limit then counts only bodies, also those of
 	// earlier messages: see body_sizes.go. A stream forgets no stored offset, and knows the jumps in a backup.
 	Revised bool
+
+	// Paused needs format level 8. The queue then delivers nothing, neither to consumers nor for a Get. This is an
+	// operator's pause of the whole queue, and has nothing to do with the pause of a message before its retry.
+	Paused bool
 }
 
 // maxSettings is the maximum size of a queue's encoded settings, in bytes.
@@ -101,6 +105,8 @@ const (
 	tagAutoDelete = 17 // the value is 1 if the queue has had a consumer, and otherwise 0
 
 	tagRevised = 18 // the value is always 1
+
+	tagPaused = 19 // the value is always 1
 )
 
 func (s *Settings) append(dst []byte) []byte {
@@ -135,6 +141,7 @@ func (s *Settings) append(dst []byte) []byte {
 	number(tagAutoDelete, s.AutoDelete && !s.HadConsumer, 0)
 	number(tagAutoDelete, s.AutoDelete && s.HadConsumer, 1)
 	number(tagRevised, s.Revised, 1)
+	number(tagPaused, s.Paused, 1)
 	return append(dst, s.Extra...)
 }
 
@@ -198,6 +205,8 @@ func parseSettings(b []byte) (s Settings, err error) {
 			s.AutoDelete, s.HadConsumer = true, number(1) == 1
 		case tagRevised:
 			s.Revised = number(1) == 1
+		case tagPaused:
+			s.Paused = number(1) == 1
 		default:
 			r.Bytes()
 			s.Extra = append(s.Extra, b[start:r.Offset()]...)

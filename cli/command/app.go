@@ -146,8 +146,9 @@ func category(title string, commands ...*cli.Command) []*cli.Command {
 func queueCommand() *cli.Command {
 	list := apicommands.QueuesCommand()
 	list.Name = "list"
-	return &cli.Command{Name: "queue", Usage: "manage queues: declare, list, show, purge, delete", Subcommands: []*cli.Command{
+	return &cli.Command{Name: "queue", Usage: "manage queues: declare, show, set, pause, purge, delete", Subcommands: []*cli.Command{
 		amqpcommands.DeclareQueueCommand(), list, apicommands.QueueShowCommand(),
+		apicommands.QueueSetCommand(), apicommands.QueuePauseCommand(), apicommands.QueueResumeCommand(),
 		amqpcommands.PurgeCommand(), amqpcommands.DeleteQueueCommand(),
 	}}
 }

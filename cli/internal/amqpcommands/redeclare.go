@@ -26,7 +26,11 @@ func withChangeHint(err error, vhost, queue string, wanted amqp091.Table) error 
 	f := exit.Classify(err)
 	queueType, _ := wanted["x-queue-type"].(string)
 	if !reply.IsUnset && !precedence.PolicyWins(queueType, argument.PolicyKey, reply.Current, fmt.Sprint(value)) {
-		f.Hint = "a declaration can't change a queue, and its argument wins against a policy; " + precedence.ReplaceHint
+		f.Hint = "a declaration can't change a queue, and its argument wins against a policy"
+		if argument.Override {
+			words := argflags.OverrideWords(amqp091.Table{argument.PolicyKey: value})
+			f.Hint += "; override it: " + ui.CommandLine("queue set", vhost, []string{queue}, words...)
+		}
 		return f
 	}
 	settings := amqp091.Table{} // The broker names only the first difference, and some settings need others.

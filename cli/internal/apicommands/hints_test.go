@@ -54,7 +54,7 @@ func TestAPolicyIsAdvisedOnlyIfItWins(t *testing.T) {
 			t.Fatalf("%s after %s: want the advice of a policy: %v; got %s", c.second, c.first, c.wins, refusal.Stderr)
 		}
 		if !c.wins {
-			testsupport.ExpectText(t, c.queue, refusal.Stderr, "replace the queue")
+			pasteHint(t, refusal).Want(t, exit.OK, "has the overrides "+c.second)
 			continue
 		}
 		set := pasteHint(t, refusal).Want(t, exit.OK, "it applies to 1 queue ("+c.queue+")")
@@ -74,7 +74,7 @@ func TestSettingAPolicyNamesWhatOverrulesIt(t *testing.T) {
 	}
 	warnings := []string{
 		"max-length has no effect on 1 queue (q1 keeps 2): the declared argument wins",
-		"max-length has no effect on 1 queue (q4 keeps 7): an operator policy wins", "Raise a limit or a TTL",
+		"max-length has no effect on 1 queue (q4 keeps 7): an operator policy wins", "mirrormq queue set overrides",
 	}
 	wantField(t, run("policy set p ^q --max-length 100 --json").Want(t, exit.OK, warnings...), "queues", `["q1","q2","q3","q4"]`)
 	run(`rabbitmqctl -q set_policy p ^q {"max-length":100}`).Want(t, exit.OK, warnings...).WantOut(t, "")
@@ -84,25 +84,6 @@ func TestSettingAPolicyNamesWhatOverrulesIt(t *testing.T) {
 	for queue, want := range map[string]string{"q1": "2", "q3": "100", "q4": "7"} {
 		run("publish "+queue+" m --count 120").Want(t, exit.OK)
 		wantField(t, run("purge --json "+queue), "message_count", want)
-	}
-}
-
-func TestTheManualsStepsRaiseALimitAndKeepTheMessages(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/messaging/queues.md")
-	testsupport.Must(t, err)
-	steps := regexp.MustCompile("(?s)### Raise a limit or a TTL\n.*?```sh\n(.*?)```").FindStringSubmatch(string(page))
-	if steps == nil {
-		t.Fatal("want a block of commands under the heading Raise a limit or a TTL")
-	}
-	for _, queueType := range []string{"classic", "quorum"} {
-		run := startShell(t)
-		run("queue declare orders --max-length 2 --ttl 1h --type "+queueType).Want(t, exit.OK)
-		clitest.Run(t, "1\n2\n", "publish", "orders").Want(t, exit.OK)
-		for step := range strings.Lines(steps[1]) {
-			paste(t, step).Want(t, exit.OK)
-		}
-		clitest.Run(t, "3\n4\n5\n", "publish", "-e", "amq.direct", "-k", "orders").Want(t, exit.OK)
-		run("consume orders --count 5").Want(t, exit.OK).WantMessages(t, "1\n2\n3\n4\n5\n")
 	}
 }
 

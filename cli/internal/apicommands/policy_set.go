@@ -32,7 +32,8 @@ func policySetCommand() *cli.Command {
 regular expression PATTERN. If several policies match, only the one with the
 highest priority applies. An operator policy adds its limits on top. If a length
 limit makes queues drop messages, the command says how many, and asks. A policy
-can't raise a limit that a queue has declared: the command names such queues.
+can't raise a limit that a queue has declared: the command names such queues,
+and mirrormq queue set can.
 
 Examples:
    mirrormq policy set short-lived '^tmp\.' --ttl 1m --expires 1h

@@ -31,7 +31,7 @@ func QueueShowCommand() *cli.Command {
 Examples:
    mirrormq queue show orders
    mirrormq queue show orders --vhost shop --json`,
-		Flags:  api.Flags(&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}),
+		Flags:  api.Flags(queueVhostFlag()),
 		Action: nameAction("a queue", showQueue),
 	}
 }
@@ -43,8 +43,7 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 	vhost := cmp.Or(c.String("vhost"), "/")
 	var raw json.RawMessage
 	if err := a.Get(ctx, api.QueuePath(vhost, name), &raw); err != nil {
-		hint := cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq queue list")
-		return exit.IfNotFound(err, hint, "there is no queue %q in vhost %q", name, vhost)
+		return queueNotFound(vhost, name, err)
 	}
 	if c.Bool("json") {
 		return ui.PrintJSON(c.App.Writer, raw)
@@ -55,6 +54,7 @@ func showQueue(ctx context.Context, c *cli.Context, a *api.Client, name string) 
 	}
 	out := &ui.Lines{W: c.App.Writer}
 	q.printState(out)
+	q.printInForce(out)
 	q.printCounts(out)
 	q.printAttention(out)
 	return out.Err
@@ -67,13 +67,20 @@ type shownQueue struct {
 	// The settings keep their JSON, which shows large numbers exactly.
 	Arguments map[string]json.RawMessage `json:"arguments"`
 	Effective map[string]json.RawMessage `json:"effective_policy_definition"`
+	InForce   map[string]shownSetting    `json:"settings_in_force"`
+}
+
+// shownSetting is an apitypes.Setting whose value keeps its JSON.
+type shownSetting struct {
+	Value json.RawMessage `json:"value"`
+	From  string          `json:"from"`
 }
 
 func (q *shownQueue) printState(out *ui.Lines) {
 	rows := [][]string{
 		{"vhost", ui.PrintableName(q.Vhost)},
 		{"type", q.Type},
-		{"state", q.State},
+		{"state", stateCell(&q.Queue)},
 		{"leader", leaderCell(&q.Queue)},
 		{"consumers", counted(&q.Queue, fmt.Sprint(q.Consumers))},
 		{"ready", counted(&q.Queue, ui.Thousands(q.Ready))},
@@ -86,6 +93,9 @@ func (q *shownQueue) printState(out *ui.Lines) {
 		if text != "" {
 			rows = append(rows, []string{textIf(text == q.AckQuorum, "ack quorum"), text})
 		}
+	}
+	if q.InMemory {
+		rows = append(rows, []string{"stored", "in one broker's memory, without replicas"})
 	}
 	if q.QueueStream != nil {
 		rows = append(rows, []string{"first offset", fmt.Sprint(q.First)}, []string{"next offset", fmt.Sprint(q.Next)}, []string{"segments", ui.Thousands(q.Segments)})
@@ -106,10 +116,28 @@ func (q *shownQueue) printState(out *ui.Lines) {
 	out.Table([]string{"queue", ui.PrintableName(q.Name)}, rows)
 }
 
-// overruled returns a remark if an argument, or a policy's key, loses against a different value from
-// the other source.
+func (q *shownQueue) printInForce(out *ui.Lines) {
+	var rows [][]string
+	for _, key := range slices.Sorted(maps.Keys(q.InForce)) {
+		value := string(q.InForce[key].Value)
+		if value == "null" {
+			value = "off"
+		}
+		rows = append(rows, []string{key, value, spaced(q.InForce[key].From)})
+	}
+	if rows != nil {
+		out.Line("")
+		out.Table([]string{"IN FORCE", "VALUE", "FROM"}, rows)
+	}
+}
+
+// overruled returns a remark if an argument, or a policy's key, loses against an override, or against a different
+// value from the other source.
 func (q *shownQueue) overruled(name string) string {
 	key, isArgument := strings.CutPrefix(name, "x-")
+	if q.Overrides[key] != nil {
+		return " (overridden)"
+	}
 	own, set := string(q.Arguments["x-"+key]), string(q.Effective[key])
 	if own == "" || own == "null" || set == "" || own == set {
 		return ""
@@ -155,9 +183,13 @@ func (q *shownQueue) printAttention(out *ui.Lines) {
 	if q.AttentionDetails != nil {
 		findings = *q.AttentionDetails
 	}
-	// The findings come from samples, so they lag behind a new policy.
+	// The findings come from samples, so they lag behind a new policy or a pause.
 	if q.NotMirrored && findingFor(findings, apitypes.ReasonNotMirrored) == nil {
 		findings = append(findings, apitypes.Attention{Reason: apitypes.ReasonNotMirrored, Advice: apitypes.NotMirroredAdvice})
+	}
+	findings = slices.DeleteFunc(findings, func(a apitypes.Attention) bool { return a.Reason == apitypes.ReasonPaused })
+	if q.Paused {
+		findings = append(findings, apitypes.Attention{Reason: apitypes.ReasonPaused, Advice: apitypes.PausedAdvice})
 	}
 	for _, a := range findings {
 		reason := spaced(a.Reason)

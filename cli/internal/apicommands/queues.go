@@ -99,7 +99,7 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 	for i := range list {
 		q := &list[i]
 		rows = append(rows, []string{
-			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, q.State, counted(q, ui.Thousands(q.Ready)), counted(q, ui.Thousands(q.Unacked)),
+			ui.PrintableName(q.Vhost), ui.PrintableName(q.Name), q.Type, stateCell(q), counted(q, ui.Thousands(q.Ready)), counted(q, ui.Thousands(q.Unacked)),
 			counted(q, bytesize.Format(int64(q.Bytes))), counted(q, fmt.Sprint(q.Consumers)),
 			rateCell(q.Stats().Publish.Rate), rateCell(q.Stats().DeliverGet.Rate), rateCell(q.Stats().Ack.Rate), leaderCell(q),
 		})
@@ -120,6 +120,14 @@ func queueTable(list []apitypes.Queue, whole bool) [][]string {
 		}
 	}
 	return append([][]string{header}, rows...)
+}
+
+// stateCell returns a queue's state. The API calls a paused queue running, because RabbitMQ's tools know no pause.
+func stateCell(q *apitypes.Queue) string {
+	if q.Paused && q.State == "running" {
+		return "paused"
+	}
+	return q.State
 }
 
 // leaderCell names a queue's leader. The API's node is only the last known one unless the queue runs.
@@ -181,7 +189,7 @@ func printQueues(c *cli.Context, table [][]string) error {
 				expendable = append(expendable, title)
 			}
 		}
-		expendable = append(expendable, "LEADER", "ACK/S", "DUE-IN", "KEYS-HELD", "SIZE", "TYPE", "RETRIED", "DUPLICATES", "TIMEOUTS", "DELIVER/S", "PUBLISH/S")
+		expendable = append(expendable, "LEADER", "ACK/S", "DUE-IN", "KEYS-HELD", "STORED", "SIZE", "TYPE", "RETRIED", "DUPLICATES", "TIMEOUTS", "DELIVER/S", "PUBLISH/S")
 		width := ui.SizeOf(c.App.Writer).Width
 		hidden = ui.Narrow(table, width, expendable)
 		if cutNames(table, width) {
@@ -207,6 +215,15 @@ var optionalColumns = []struct {
 	{"DUPLICATES", func(q *apitypes.Queue) uint64 { return q.Deduplicated }, ui.Thousands[uint64]},
 	{"TIMEOUTS", func(q *apitypes.Queue) uint64 { return q.ConsumerTimeouts }, ui.Thousands[uint64]},
 	{"KEYS-HELD", func(q *apitypes.Queue) uint64 { return q.HeldKeys }, ui.Thousands[uint64]},
+	{"STORED", inMemory, func(n uint64) string { return [...]string{"disk", "memory"}[n] }},
+}
+
+// inMemory returns 1 for a queue in memory, and otherwise 0.
+func inMemory(q *apitypes.Queue) uint64 {
+	if q.InMemory {
+		return 1
+	}
+	return 0
 }
 
 // dueCell formats the wait until a time in ms since 1970. It returns a dash for 0.

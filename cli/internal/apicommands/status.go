@@ -67,6 +67,8 @@ type statusAnswer struct {
 	WaitsForRoom *apitypes.Attention `json:"waits_for_room,omitempty"`
 	// NotMirrored is nil unless some queues are in one broker's memory, although new ones would be replicated.
 	NotMirrored *apitypes.Attention `json:"not_mirrored,omitempty"`
+	// Paused is nil unless an operator has paused some queues.
+	Paused *apitypes.Attention `json:"paused,omitempty"`
 	// NotReady says why a broker that has no cluster yet waits, and how to go on.
 	NotReady string `json:"not_ready,omitempty"`
 }
@@ -109,6 +111,7 @@ func fetchStatus(ctx context.Context, a *api.Client, bare bool) (*statusView, er
 	findings := fetchFindings(ctx, a)
 	v.raw.WaitsForRoom = findingFor(findings, apitypes.ReasonWaitsForRoom)
 	v.raw.NotMirrored = findingFor(findings, apitypes.ReasonNotMirrored)
+	v.raw.Paused = findingFor(findings, apitypes.ReasonPaused)
 	if !bare && v.cluster != nil && v.cluster.RebalancesLeft > 0 { // Only a group's leader knows the progress of a new replica.
 		if whole := new(apitypes.Cluster); a.Get(ctx, "cluster?mirrors=true", whole) == nil {
 			v.cluster = whole
@@ -164,6 +167,7 @@ func status(ctx context.Context, c *cli.Context, a *api.Client, w io.Writer) err
 		printDownLinks(p, ui.StyleOf(w), v.raw.LinksDown)
 		printFinding(p, ui.StyleOf(w), v.raw.WaitsForRoom)
 		printFinding(p, ui.StyleOf(w), v.raw.NotMirrored)
+		printFinding(p, ui.StyleOf(w), v.raw.Paused)
 		err = p.Err
 	}
 	if err != nil {

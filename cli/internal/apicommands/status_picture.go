@@ -107,11 +107,10 @@ func (v *watchedStatus) alarms() []pictureLine {
 	for _, line := range describeMQTTLimits(v.raw.MQTT) {
 		alarm("%s", line)
 	}
-	for _, line := range describeQueues(v.raw.WaitsForRoom, maxWatchedLinks) {
-		alarm("%s", line)
-	}
-	for _, line := range describeQueues(v.raw.NotMirrored, maxWatchedLinks) {
-		alarm("%s", line)
+	for _, finding := range []*apitypes.Attention{v.raw.WaitsForRoom, v.raw.NotMirrored, v.raw.Paused} {
+		for _, line := range describeQueues(finding, maxWatchedLinks) {
+			alarm("%s", line)
+		}
 	}
 	for _, line := range describeDown(v.raw.LinksDown, maxWatchedLinks) {
 		alarm("%s", line)

@@ -31,15 +31,18 @@ func findingFor(findings []apitypes.Attention, reason string) *apitypes.Attentio
 	return nil
 }
 
-// describeQueues returns a line for each queue that waits or is not mirrored, up to a limit. The finding may be nil.
+// describeQueues returns a line for each queue of a finding, up to a limit. The finding may be nil.
 func describeQueues(finding *apitypes.Attention, limit int) (lines []string) {
 	if finding == nil {
 		return nil
 	}
 	for _, c := range finding.Cases[:min(len(finding.Cases), limit)] {
 		trouble := "waits for " + awaited(c.Cause)
-		if finding.Reason == apitypes.ReasonNotMirrored {
+		switch finding.Reason {
+		case apitypes.ReasonNotMirrored:
 			trouble = "is not mirrored yet"
+		case apitypes.ReasonPaused:
+			trouble = "is paused"
 		}
 		lines = append(lines, ui.VisibleCell(fmt.Sprintf("queue '%s' in vhost '%s' %s", c.Queue, c.Vhost, trouble)))
 	}

@@ -28,14 +28,16 @@ const (
 	Exchange       Target = catalogue.Exchange
 	Policy         Target = "policy"
 	OperatorPolicy Target = "operator policy"
+	Override       Target = "override"
 )
 
-func (t Target) isPolicy() bool { return t == Policy || t == OperatorPolicy }
+// isPolicy reports whether the target has the keys of a policy.
+func (t Target) isPolicy() bool { return t == Policy || t == OperatorPolicy || t == Override }
 
 // keyOf returns the name that a setting has in the target, or "" if the target can't have it.
 func (t Target) keyOf(a *catalogue.Argument) string {
 	switch {
-	case t == Policy, t == OperatorPolicy && a.OperatorPolicy:
+	case t == Policy, t == OperatorPolicy && a.OperatorPolicy, t == Override && a.Override:
 		return a.PolicyKey
 	case slices.Contains(a.Of, string(t)):
 		return a.Name

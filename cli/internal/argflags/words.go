@@ -30,6 +30,19 @@ func PolicyWords(table amqp091.Table) (words []string) {
 	return append(words, argWords(rest)...)
 }
 
+// OverrideWords is like PolicyWords, for the flags of "queue set".
+func OverrideWords(table amqp091.Table) []string {
+	var off []string
+	rest := maps.Clone(table)
+	for _, key := range slices.Sorted(maps.Keys(table)) {
+		if table[key] == false {
+			off = append(off, "--off", key)
+			delete(rest, key)
+		}
+	}
+	return append(PolicyWords(rest), off...)
+}
+
 // words returns the flag with the value, or nil if the flag can't express the value.
 func (f *boundFlag) words(value any) []string {
 	kind := f.Kind

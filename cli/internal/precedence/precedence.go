@@ -18,9 +18,6 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
 )
 
-// ReplaceHint says how to change an argument that no policy can override.
-const ReplaceHint = `replace the queue: see "Raise a limit or a TTL" under "Queues, policies and dead letters" in the manual`
-
 // PolicyWins reports whether a policy's value for a key applies to a queue of the given type, although the queue
 // has declared another value. Numbers are written in digits. It follows topology.Queue.Argument.
 func PolicyWins(queueType, key, declared, set string) bool {
@@ -52,6 +49,7 @@ type object struct {
 	Arguments values `json:"arguments"`
 	Effective values `json:"effective_policy_definition"`
 	Note      string `json:"ack_quorum_note"`
+	Overrides values `json:"overrides"`
 }
 
 // Warnings asks the broker which of the policy's queues and exchanges keep another value than the policy sets. It
@@ -71,7 +69,10 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 			lines = append(lines, quorumNotes(objects)...)
 		}
 		for _, key := range slices.Sorted(maps.Keys(definition)) {
-			byArgument, byOperator := losers(objects, noun, key, string(definition[key]))
+			byOverride, byArgument, byOperator := losers(objects, noun, key, string(definition[key]))
+			if len(byOverride) > 0 {
+				lines = append(lines, fmt.Sprintf("%s has no effect on %s: an override wins", key, describe(noun, byOverride)))
+			}
 			if len(byArgument) > 0 {
 				lines = append(lines, fmt.Sprintf("%s has no effect on %s: the declared argument wins", key, describe(noun, byArgument)))
 				remedy = remedy || noun == catalogue.Queue
@@ -82,7 +83,7 @@ func Warnings(ctx context.Context, a *api.Client, p Policy) (lines []string, _ e
 		}
 	}
 	if remedy && !p.Operator { // An operator policy is only meant as an upper bound.
-		lines = append(lines, "to get rid of a queue's argument, "+ReplaceHint)
+		lines = append(lines, "mirrormq queue set overrides a queue's argument")
 	}
 	unmirrored, err := p.mirroringWarnings(ctx, a)
 	return append(lines, unmirrored...), err
@@ -93,7 +94,7 @@ func (p Policy) objects(ctx context.Context, a *api.Client, noun string, definit
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(definition)), func(key string) bool { return argumentOf(noun, key) != "" }) {
 		return nil, nil
 	}
-	const query = "?disable_stats=true&columns=name,type,policy,operator_policy,arguments,effective_policy_definition,ack_quorum_note"
+	const query = "?disable_stats=true&columns=name,type,policy,operator_policy,arguments,effective_policy_definition,ack_quorum_note,overrides"
 	err := a.Get(ctx, noun+"s/"+url.PathEscape(p.Vhost)+query, &list)
 	return slices.DeleteFunc(list, func(o object) bool {
 		if p.Operator {
@@ -127,21 +128,24 @@ func argumentOf(noun, key string) string {
 }
 
 // losers returns the objects on which a policy's value has no effect, each with the value that it keeps.
-func losers(objects []object, noun, key, set string) (byArgument, byOperator []string) {
+func losers(objects []object, noun, key, set string) (byOverride, byArgument, byOperator []string) {
 	argument := argumentOf(noun, key)
 	if argument == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	for _, o := range objects {
 		declared, effective := string(o.Arguments[argument]), string(o.Effective[key])
-		switch {
+		switch override := string(o.Overrides[key]); {
+		case override == set:
+		case override != "":
+			byOverride = append(byOverride, ui.PrintableName(o.Name)+" keeps "+override)
 		case declared != "" && declared != "null" && declared != set && !PolicyWins(o.Type, key, declared, set):
 			byArgument = append(byArgument, ui.PrintableName(o.Name)+" keeps "+declared)
 		case o.Operator != "" && effective != "" && effective != set:
 			byOperator = append(byOperator, ui.PrintableName(o.Name)+" keeps "+effective)
 		}
 	}
-	return byArgument, byOperator
+	return byOverride, byArgument, byOperator
 }
 
 // maxShown is the number of objects that one warning names.

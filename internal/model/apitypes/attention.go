@@ -9,6 +9,7 @@ const (
 	ReasonReaderBehind   = "reader_behind"
 	ReasonBrokenExchange = "broken_dead_letter_exchange"
 	ReasonNotMirrored    = "not_mirrored"    // the queue has yet to move out of memory, as its policy says
+	ReasonPaused         = "paused"          // an operator has paused the queue's deliveries
 	ReasonNearLimit      = "near_limit"      // the queue has reached 90 % of its limit on messages or bytes
 	ReasonUnroutable     = "unroutable"      // the only reason that concerns exchanges
 	ReasonStuckConsumers = "stuck_consumers" // a consumer holds messages, and has long settled none
@@ -25,6 +26,9 @@ const (
 
 // NotMirroredAdvice tells the operator what to do about a queue with ReasonNotMirrored.
 const NotMirroredAdvice = "The queue is still in one broker's memory, and would be lost with it. It gets mirrored once all brokers are reachable and upgraded, and have room."
+
+// PausedAdvice tells the operator what to do about a queue with ReasonPaused.
+const PausedAdvice = "Its messages wait until you resume it, on the page or with mirrormq queue resume. TTLs and length limits still apply."
 
 // Attention is one reason for attention, with the cases that have it. It is a MirrorMQ extension.
 type Attention struct {

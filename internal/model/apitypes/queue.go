@@ -69,6 +69,12 @@ type Queue struct {
 	Group     uint32   `json:"group"`
 	OldestAge int64    `json:"oldest_message_age"`  // in ms; 0 if the queue is empty
 	Attention []string `json:"attention,omitempty"` // reasons why the queue may need an operator
+	InMemory  bool     `json:"in_memory,omitempty"` // the queue is in one broker's memory, and has no replicas
+	Paused    bool     `json:"paused,omitempty"`    // an operator has paused its deliveries
+	// Overrides holds the settings that an operator has given to the queue, by their keys in policies.
+	Overrides map[string]any `json:"overrides,omitempty"`
+	// InForce has the same keys. It is set only for a single queue.
+	InForce map[string]Setting `json:"settings_in_force,omitzero"`
 	figures.Gauges
 	figures.Events
 
@@ -93,6 +99,12 @@ type Queue struct {
 	// Epoch changes when the queue's leader or group changes. Such a change may leave some deliveries and
 	// acks uncounted.
 	Epoch uint64 `json:"-"`
+}
+
+// Setting is the value of a queue's setting that is in force.
+type Setting struct {
+	Value any    `json:"value"` // nil if an override turns the setting off
+	From  string `json:"from"`  // a policies.Origin
 }
 
 // Stats returns q.MessageStats, or zero counters if that field is nil. RabbitMQ omits the field for

@@ -67,6 +67,7 @@ const (
 	AckQuorum                      // The value may also be a number of replicas.
 	HeaderName                     // The text has 1 to 255 bytes.
 	Age                            // The text is a number and a unit, such as 7D.
+	Placing                        // It counts only when the queue is created.
 )
 
 // anyType in the column Exchange means that exchanges of all types take the setting.
@@ -77,6 +78,7 @@ type Argument struct {
 	Name           string   `json:"name"`            // "" if only a policy can set it
 	PolicyKey      string   `json:"policy_key"`      // "" if no policy can set it
 	OperatorPolicy bool     `json:"operator_policy"` // an operator policy may set it too
+	Override       bool     `json:"override"`        // an operator may give it to one running queue; derived
 	Of             []string `json:"of"`              // Queue, Exchange or both; derived from the columns
 	Types          []string `json:"types"`           // the types that take it, empty for all queues or all exchanges; derived from the columns
 	Kind           Kind     `json:"kind"`
@@ -122,7 +124,7 @@ func (a *Argument) SkipsAsPolicy(queueType string) bool {
 	return use == Refused || use == Declared
 }
 
-// derive fills Of and Types. It leaves no list nil, so that readers of the JSON need no check for null.
+// derive fills Of, Types and Override. It leaves no list nil, so that readers of the JSON need no check for null.
 func (a *Argument) derive() {
 	a.Types, a.Choices = []string{}, append([]string{}, a.Choices...)
 	queueTypes := [...]string{"classic", "quorum", "stream"}
@@ -142,6 +144,7 @@ func (a *Argument) derive() {
 	if a.Exchange != "" && a.Exchange != anyType {
 		a.Types = []string{a.Exchange}
 	}
+	a.Override = a.Name != "" && a.PolicyKey != "" && a.Of[0] == Queue && !a.Ignored && !a.Has(Placing)
 }
 
 // All returns the table, with the most used settings first. The caller must not change it.

@@ -22,6 +22,7 @@ import "slices"
 //	AckQuorum    the value may also be a number of replicas
 //	HeaderName   the value is a text of 1 to 255 bytes
 //	Age          the value is a number and a unit, such as 7D
+//	Placing      the setting counts only when the queue is created
 //
 // Refusal and PolicyRefusal are RabbitMQ's error texts for an invalid value in a declaration and in a policy. The
 // field Also is a choice that is accepted, but not offered. Title and Help describe the setting to users, and Flag
@@ -256,14 +257,14 @@ func routing() []Argument {
 // placement returns the settings that place a queue's leader, and other programs' names for settings.
 func placement() []Argument {
 	return []Argument{{
-		Name: "x-queue-leader-locator", Classic: Taken, Quorum: Compared, Stream: Compared, Kind: Choice,
+		Name: "x-queue-leader-locator", Classic: Taken, Quorum: Compared, Stream: Compared, Kind: Choice, Traits: Placing,
 		Choices: []string{"client-local", "balanced", "random", "least-leaders"}, Also: "min-masters",
 		Refusal:   "invalid_queue_locator_arg",
 		PolicyKey: "queue-leader-locator", PolicyRefusal: "invalid queue-leader-locator value",
 		Title: "Leader locator",
 		Help:  "A new queue's leader is the declaring broker (client-local), or the one with the fewest queues.",
 	}, {
-		Name: "x-queue-master-locator", Classic: Compared, Kind: Choice, Traits: AnyValue,
+		Name: "x-queue-master-locator", Classic: Compared, Kind: Choice, Traits: AnyValue | Placing,
 		Choices:   []string{"client-local", "balanced", "random", "min-masters"},
 		PolicyKey: "queue-master-locator", OperatorPolicy: true, PolicyRefusal: "invalid queue-master-locator value",
 		Title: "Master locator", Help: "This is an older name for the leader locator of classic queues.",

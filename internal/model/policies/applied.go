@@ -17,6 +17,10 @@ type Applied struct {
 	of               [2]*policy // the ordinary policy and the operator policy; one of them may be nil
 	federates        bool       // Definition names federation upstreams
 	overrules        bool       // the overflow in Definition wins over a quorum queue's own x-overflow
+
+	// A queue with overrides has a copy of its own. The field shared then points to the original, if there is one.
+	overrides Overrides
+	shared    *Applied
 }
 
 // merge combines a policy and an operator policy. The smaller of two limits wins. For other
@@ -63,17 +67,25 @@ func smaller(a, b any) any {
 // Argument returns the effective value of a queue's argument such as "x-max-length", or nil. The parameter "own" is
 // the queue's declared value, or nil. The receiver may be nil.
 //
-// If both the queue and a policy set the argument, the smaller number wins. For other values the queue's wins.
-// As in RabbitMQ, there are two exceptions: the policy wins for a stream, and for a quorum queue's x-overflow.
+// An override always wins. If both the queue and a policy set the argument, the smaller number wins. For other values
+// the queue's wins. As in RabbitMQ, there are three exceptions: the policy wins for a stream, for the type of delayed
+// retry, and for a quorum queue's x-overflow.
 func (a *Applied) Argument(queueType, name string, own any) any {
 	if a == nil {
 		return own
 	}
-	ofPolicy, found := a.Definition[strings.TrimPrefix(name, "x-")]
+	key := strings.TrimPrefix(name, "x-")
+	if override, found := a.overrides[key]; found {
+		if override == false {
+			return nil
+		}
+		return override
+	}
+	ofPolicy, found := a.Definition[key]
 	switch {
 	case !found:
 		return own
-	case own == nil, queueType == "stream":
+	case own == nil, queueType == "stream", name == "x-delayed-retry-type":
 		return ofPolicy
 	case name == "x-overflow" && a.overrules && queueType == "quorum":
 		return ofPolicy
@@ -83,9 +95,9 @@ func (a *Applied) Argument(queueType, name string, own any) any {
 	return smaller(own, ofPolicy) // For values that are not numbers, smaller returns own.
 }
 
-// First returns the ordinary policy, or else the operator policy. It returns nil if a is nil.
+// First returns the ordinary policy, or else the operator policy. It returns nil if there is neither.
 func (a *Applied) First() *Policy {
-	if a == nil {
+	if a == nil || a.of == [2]*policy{} {
 		return nil
 	}
 	return &cmp.Or(a.of[0], a.of[1]).Policy

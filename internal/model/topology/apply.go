@@ -141,7 +141,8 @@ func (s *State) addQueue(h *vhost, q *Queue, fx *Effects) {
 	s.registry.add(q)
 	// q.in will hold the bindings to the queue. q.stamp will tell cached routes of the queue's deletion.
 	q.in, q.stamp = new([]*binding), new(stamp)
-	q.policies = newPolicies(policiesOf(q, &h.policies))
+	q.attach(policiesOf(q, &h.policies))
+	s.hadPolicies = s.hadPolicies || q.Overrides() != nil
 	h.federated.noteQueue(q, q.Policies()) // If a policy federates the queue, list it as federated.
 	h.queues[q.Name] = q
 	h.internalQueues += boolInt(q.IsInternal()) // Internal queues are counted, so that the queue limit can exempt them.

@@ -94,7 +94,7 @@ func CheckQueueLevel(q *Queue, level uint64) *amqp.Error {
 // Deduplication returns the queue's deduplication, from its arguments and its policies.
 func (q *Queue) Deduplication() (d Deduplication) {
 	on := q.Argument(deduplicationArgument)
-	if applied := q.Policies(); on == nil && applied != nil {
+	if applied := q.Policies(); on == nil && applied != nil && applied.Overrides()["message-deduplication"] == nil {
 		// q.Argument looks for a policy key without the "x-". But the key of RabbitMQ's plugin keeps that prefix.
 		on = applied.Definition[deduplicationArgument]
 	}

@@ -14,6 +14,7 @@ import (
 // which it only reads.
 type describer struct {
 	vhosts     vhosts
+	registry   *Registry
 	users      *users.State
 	limits     *LimitTable
 	parameters *parameters.State
@@ -57,6 +58,8 @@ func (d *describer) expectedEvents(o op) []Event {
 			return event("operator.policy.cleared", o.vhost, o.name, nil)
 		}
 		return event("policy.cleared", o.vhost, o.name, nil)
+	case changeOverrides:
+		return overridesEvents(d.registry.byID[o.id], o.change)
 	case putLimit:
 		return d.limitEvent(o)
 	case putParameter:

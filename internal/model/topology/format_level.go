@@ -94,6 +94,9 @@ const OwedRetainedLevel = 8
 // UnackedLevel is the format level from which unacked messages forbid a deletion with if-empty.
 const UnackedLevel = 8
 
+// OverridesLevel is the format level from which a queue may have overrides, and may be paused.
+const OverridesLevel = 8
+
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }
 

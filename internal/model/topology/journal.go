@@ -151,6 +151,8 @@ func detailsOf(object any) string {
 		if o.Component != "" {
 			return "component=" + o.Component
 		}
+	case policies.Overrides:
+		return strings.TrimSpace(pairsOf(o))
 	case Limits:
 		return strings.TrimSpace(pairsOf(o))
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/migrationstate"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
@@ -79,6 +80,7 @@ const (
 	opNextRepairEpoch    opCode = 67
 	opSetMove            opCode = 68
 	opDeleteLostQueue    opCode = 69
+	opChangeOverrides    opCode = 70
 )
 
 // op is one change, decoded.
@@ -162,6 +164,8 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 		o := deletePolicy{vhost: r.Text(), name: r.Text()}
 		r.Flags(&o.operator)
 		return o
+	case opChangeOverrides:
+		return parseChangeOverrides(r)
 	case opPutLimit:
 		return parseLimit(r)
 	case opPutParameter:
@@ -218,14 +222,17 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 func parseDeclareQueue(r *varint.Reader) op {
 	q := &Queue{ID: entry.QueueID(r.Uint64()), Group: entry.GroupID(r.Uvarint())}
 	q.Vhost, q.Name = r.Text(), r.Text()
-	var isUnmirrored bool
-	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete, &isUnmirrored)
+	var isUnmirrored, hasOverrides bool
+	r.Flags(&q.Durable, &q.Exclusive, &q.AutoDelete, &isUnmirrored, &hasOverrides)
 	if isUnmirrored {
 		q.Mirroring = Unmirrored
 	}
 	q.Owner, q.Broker, q.Boot = r.Text(), r.Text(), r.Uvarint()
 	q.Type, q.AckQuorum = r.Text(), r.Text()
 	q.Arguments = parseTable(r)
+	if hasOverrides {
+		*q = q.WithOverrides(policies.Overrides(parseTable(r)))
+	}
 	return declareQueue{q}
 }
 
@@ -264,15 +271,20 @@ func AppendDeleteExchange(dst []byte, vhost, name string, ifUnused bool) []byte 
 
 // AppendDeclareQueue adds a queue to the registry. The caller chooses a random nonzero ID. The function returns an
 // error if the arguments can't be encoded, as AppendDeclareExchange does.
-// REQUIRES: q is not Unmirrored below StoreLevel.
+// REQUIRES: q is not Unmirrored below StoreLevel, and has no overrides below OverridesLevel.
 func AppendDeclareQueue(dst []byte, q *Queue) ([]byte, error) {
 	d := binary.LittleEndian.AppendUint64(append(dst, byte(opDeclareQueue)), uint64(q.ID))
 	d = binary.AppendUvarint(d, uint64(q.Group))
 	d = varint.AppendBytes(varint.AppendBytes(d, q.Vhost), q.Name)
-	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete, q.Mirroring == Unmirrored)
+	overrides := q.Overrides()
+	d = varint.AppendFlags(d, q.Durable, q.Exclusive, q.AutoDelete, q.Mirroring == Unmirrored, overrides != nil)
 	d = binary.AppendUvarint(varint.AppendBytes(varint.AppendBytes(d, q.Owner), q.Broker), q.Boot)
 	d = varint.AppendBytes(varint.AppendBytes(d, q.Type), q.AckQuorum)
-	return appendTable(dst, d, q.Arguments)
+	d, err := appendTable(dst, d, q.Arguments)
+	if err != nil || overrides == nil {
+		return d, err
+	}
+	return appendTable(dst, d, amqp.Table(overrides))
 }
 
 // AppendDeleteQueue removes a queue and its bindings from the registry. If id is not 0, it must be

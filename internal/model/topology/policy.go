@@ -20,8 +20,8 @@ import (
 //  4. The group's leader (package queuegroup) proposes the settings, and queue/policy.go applies
 //     them.
 
-// Policies returns the policies that currently apply to the queue, or nil. Unlike the other fields
-// of a Queue, the policies can change. Any goroutine may call this method.
+// Policies returns the policies and overrides that currently apply to the queue, or nil. Unlike the other fields
+// of a Queue, they can change. Any goroutine may call this method.
 func (q *Queue) Policies() *policies.Applied {
 	if q.policies == nil {
 		return nil
@@ -29,8 +29,8 @@ func (q *Queue) Policies() *policies.Applied {
 	return q.policies.Load()
 }
 
-// Argument returns the effective value of an argument such as "x-max-length", or nil. If both the declaration and a
-// policy set it, the smaller number wins, or else the declared value. policies.Applied.Argument has the exceptions.
+// Argument returns the effective value of an argument such as "x-max-length", or nil. It merges the declaration,
+// the policies and the overrides, by the rules of policies.Applied.Argument.
 func (q *Queue) Argument(name string) any {
 	return q.Policies().Argument(q.Type, name, q.Arguments[name])
 }
@@ -39,7 +39,7 @@ func (q *Queue) Argument(name string) any {
 // queue allows that.
 func (q *Queue) OverflowByPolicy() bool {
 	own, has := q.Arguments["x-overflow"].(string)
-	return has && q.Argument("x-overflow") != own
+	return has && q.Overrides()["overflow"] == nil && q.Argument("x-overflow") != own
 }
 
 // updateQueuePolicies recomputes a queue's policies, and reports whether they changed.
@@ -47,7 +47,11 @@ func (h *vhost) updateQueuePolicies(q *Queue) (changed bool) {
 	applied := policiesOf(q, &h.policies)
 	h.federated.noteQueue(q, applied) // h.federated lists the objects that a policy federates.
 	// Comparing pointers is enough, because the same policies always give the same pointer.
-	return q.policies.Swap(applied) != applied
+	if q.Policies().With(nil) == applied {
+		return false
+	}
+	q.policies.Store(applied.With(q.Overrides()))
+	return true
 }
 
 // updateExchangePolicies recomputes an exchange's policies and its effective alternate exchange. Package policies
@@ -178,6 +182,6 @@ func (s *State) WithPolicies(q *Queue) {
 		if !q.IsInternal() {
 			applied = h.policies.Peek(q.Type, q.Name)
 		}
-		q.policies = newPolicies(applied)
+		q.attach(applied)
 	}
 }

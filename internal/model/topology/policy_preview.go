@@ -12,5 +12,5 @@ func Preview(list []policies.Policy) (attach func(*Queue), _ error) {
 			return nil, err
 		}
 	}
-	return func(q *Queue) { q.policies = newPolicies(policiesOf(q, &all)) }, nil
+	return func(q *Queue) { q.attach(policiesOf(q, &all)) }, nil
 }

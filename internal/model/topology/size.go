@@ -45,7 +45,9 @@ func (m *MQTT) SessionQueuesSize() (size int64) {
 	return size
 }
 
-func (q *Queue) size() int64 { return queueSize + int64(len(q.Name)) + valueSize(q.Arguments) }
+func (q *Queue) size() int64 {
+	return queueSize + int64(len(q.Name)) + valueSize(q.Arguments) + valueSize(amqp.Table(q.Overrides()))
+}
 
 func (e *Exchange) size() int64 { return exchangeSize + int64(len(e.Name)) + valueSize(e.Arguments) }
 

@@ -73,7 +73,7 @@ func empty() *State {
 	}
 	s.migration = Migration{registry: &s.registry}
 	s.mqtt = MQTT{byVhost: make(map[string]*mqttstate.State), vhosts: s.vhosts}
-	s.describer = describer{vhosts: s.vhosts, users: &s.users, limits: &s.limits, parameters: s.parameters}
+	s.describer = describer{vhosts: s.vhosts, registry: &s.registry, users: &s.users, limits: &s.limits, parameters: s.parameters}
 	s.recorder = recorder{vhosts: s.vhosts}
 	return s
 }

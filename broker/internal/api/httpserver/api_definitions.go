@@ -107,6 +107,9 @@ type queueDefinition struct {
 	Durable    *bool  `json:"durable"`
 	AutoDelete bool   `json:"auto_delete"`
 	definedArguments
+	// RabbitMQ ignores these two.
+	Overrides arguments `json:"overrides,omitempty"`
+	Paused    bool      `json:"paused,omitempty"`
 }
 
 type exchangeDefinition struct {
@@ -154,7 +157,7 @@ func (s *definitionHandlers) export(w http.ResponseWriter, r *http.Request, args
 		table := amqp.Table{}
 		maps.Copy(table, q.Arguments)
 		table["x-queue-type"] = q.Type // The vhost's default queue type may have changed since the queue was declared.
-		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, defineArguments(table)})
+		d.Queues = append(d.Queues, queueDefinition{q.Name, named(q.Vhost), &q.Durable, q.AutoDelete, defineArguments(table), q.Overrides, q.Paused})
 	}
 	for _, x := range s.exchangeAPI.sortedExchanges(func(x *apitypes.Exchange) bool { return in(x.Vhost) && !predeclared(x.Name) }) {
 		d.Exchanges = append(d.Exchanges, exchangeDefinition{

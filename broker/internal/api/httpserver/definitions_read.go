@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
+	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 	"github.com/mirrormq/mirrormq/internal/wire/amqpjson"
@@ -266,10 +267,19 @@ func (r *definitionsReader) readObjects() {
 	})
 	eachDefined(r, "queues", func(q *queueDefinition, at definitions.Position) string {
 		table, problem := q.table()
-		if problem == "" {
-			define(&r.Queues, at, topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: table})
+		if problem != "" {
+			return problem
 		}
-		return problem
+		queue := topology.Queue{Vhost: at.Vhost, Name: at.Name, Durable: q.Durable == nil || *q.Durable, AutoDelete: q.AutoDelete, Arguments: table}
+		pause := policies.Overrides{policies.Paused: nil}
+		if q.Paused {
+			pause[policies.Paused] = true
+		}
+		if overrides := policies.Overrides(q.Overrides).Changed(pause); overrides != nil {
+			queue = queue.WithOverrides(overrides)
+		}
+		define(&r.Queues, at, queue)
+		return ""
 	})
 	eachDefined(r, "bindings", func(b *bindingDefinition, at definitions.Position) string {
 		if b.DestinationType != "queue" && b.DestinationType != "exchange" {

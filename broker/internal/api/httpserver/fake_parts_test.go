@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/linkstate"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // Import always fails. Imports are tested in package definitions.
@@ -73,6 +74,8 @@ func (f *fakeLinks) Restart(_ context.Context, id linkstate.LinkID, user string,
 	f.restarted = append(f.restarted, id.Name+" by "+user)
 	return nil
 }
+
+func (f *fakeSource) AwaitSettings(context.Context, *topology.Queue) error { return nil }
 
 func (f *fakeSource) PolicyLosses(policies.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }
 

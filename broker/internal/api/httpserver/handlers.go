@@ -18,6 +18,7 @@ type handlers struct {
 	migrationAPI    *migrationHandlers
 	mqttAPI         *mqttHandlers
 	nodeAPI         *nodeHandlers
+	overrideAPI     *overrideHandlers
 	parameterAPI    *parameterHandlers
 	permissionAPI   *permissionHandlers
 	policyAPI       *policyHandlers
@@ -41,6 +42,7 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	h.messageAPI = &messageHandlers{local: l, source: c.Source, exchangeAPI: h.exchangeAPI}
 	h.queueAPI = &queueHandlers{local: l, source: c.Source, peers: p, declareAPI: h.declareAPI}
 	h.limitsAPI = &limitsHandlers{local: l}
+	h.overrideAPI = &overrideHandlers{local: l, source: c.Source}
 	h.policyAPI = &policyHandlers{local: l, source: c.Source}
 	h.parameterAPI = &parameterHandlers{local: l, limitsAPI: h.limitsAPI, policyAPI: h.policyAPI}
 	h.definitionAPI = &definitionHandlers{

@@ -16,7 +16,7 @@ var neededRights = []struct {
 	requests string // a regular expression for the method and the route's whole path
 }{
 	{administrating, `\w+ (users|permissions|topic-permissions|definitions|all-configuration|backup|restore|migration|reset)(/.*)?`},
-	{administrating, `\w+ (login-test|rebalance/queues|static-shovels/.*|cluster/.*|queues/\*/\*/actions|feature-flags/.*)`},
+	{administrating, `\w+ (login-test|rebalance/queues|static-shovels/.*|cluster/.*|queues/\*/\*/(actions|overrides)|feature-flags/.*)`},
 	{administrating, `\w+ (vhosts/\*(/(deletion|start|permissions|topic-permissions).*)?|(vhost-limits|user-limits|operator-policies)/\*/\*.*)`},
 	{administrating, `(PUT|POST) (broker/.*|cluster-name)|DELETE mqtt/sessions/.*|\w+ mqtt/deletion/sessions/\*`},
 	{policymaking, `\w+ (parameters|global-parameters|policies/\*/\*).*`},
@@ -61,7 +61,7 @@ func TestNoRequestReachesIntoAForeignVhost(t *testing.T) {
 	for _, request := range []string{
 		"GET queues/%2f", "GET queues/%2f/q2", "GET queues/%2f/q2/bindings", "GET queues/quorum/%2f/q2/status",
 		"GET queues/%2f/q2/messages", "GET queues/%2f/q2/offsets", "DELETE queues/%2f/missing", "DELETE queues/%2f/q2/contents",
-		"GET exchanges/%2f/amq.topic", "POST exchanges/%2f/amq.topic/route", "PUT queues/%2f/new",
+		"GET exchanges/%2f/amq.topic", "POST exchanges/%2f/amq.topic/route", "PUT queues/%2f/new", "PUT queues/%2f/q2/pause",
 		"GET bindings/%2f/e/amq.topic/q/q2", "GET bindings/%2f/e/amq.topic/q/q2/a.b", "DELETE bindings/%2f/e/amq.topic/q/q2/missing",
 		"GET policies/%2f", "DELETE policies/%2f/p", "GET parameters/shovel/%2f", "GET parameters/shovel/%2f/s", "DELETE parameters/shovel/%2f/s",
 		"GET links/%2f", "DELETE shovels/vhost/%2f/s/restart", "GET moves/%2f", "GET message-traces/%2f",

@@ -40,7 +40,7 @@ func managed(get, put, remove handler) map[string]handler {
 func (s *Server) routes(withLimits bool) []route {
 	routes := slices.Concat(s.resources(), s.summaryRoutes(), s.vhostRoutes(), s.clusterAPI.clusterRoutes(), s.controlAPI.controlRoutes(), s.healthAPI.healthRoutes(),
 		lackingRoutes(), s.limitsAPI.limitRoutes(), s.parameterAPI.parameterRoutes(), s.linkAPI.linkRoutes(), s.migrationAPI.migrationRoutes(), s.permissionAPI.permissionRoutes(), s.mqttAPI.mqttRoutes(),
-		s.policyAPI.policyRoutes("policies", false, policymaking), s.policyAPI.policyRoutes("operator-policies", true, administrating),
+		s.policyAPI.policyRoutes("policies", false, policymaking), s.policyAPI.policyRoutes("operator-policies", true, administrating), s.overrideAPI.overrideRoutes(),
 		s.declareAPI.bindingRoutes("bindings/*/e/*/q/*", false), s.declareAPI.bindingRoutes("bindings/*/e/*/e/*", true), s.streamClientAPI.streamClientRoutes(), s.streamAPI.offsetRoutes())
 	for i := range routes {
 		if read := routes[i].methods[http.MethodGet]; read != nil {

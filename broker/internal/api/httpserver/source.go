@@ -48,6 +48,7 @@ type Source interface {
 	messageSource
 	mqttSource
 	nodeSource
+	overrideSource
 	policySource
 	queueSource
 	streamClientSource

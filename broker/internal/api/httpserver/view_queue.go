@@ -51,6 +51,9 @@ func (s *queueHandlers) queueView(q *apitypes.Queue, w sampling.Windows) apitype
 	v := *q
 	r := s.sampler.Queue(q, w)
 	v.Arguments, v.Effective = jsonTable(q.Arguments), jsonTable(q.Effective)
+	for key, setting := range q.InForce { // The map belongs to this request.
+		v.InForce[key] = apitypes.Setting{Value: jsonValue(setting.Value, 0), From: setting.From}
+	}
 	v.Messages = q.Ready + q.Unacked + q.Delayed
 	all, ready, unacked, delayed := r.Messages(), r.Ready(), r.Unacked(), r.Delayed()
 	v.MessagesDetails, v.ReadyDetails, v.UnackedDetails, v.DelayedDetails = &all, &ready, &unacked, &delayed

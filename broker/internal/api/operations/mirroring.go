@@ -14,7 +14,7 @@ func addMirroring(shown *apitypes.Queue, q *topology.Queue) {
 	if !q.InMemory() {
 		return
 	}
-	shown.NotMirrored = q.WantsStorage()
+	shown.InMemory, shown.NotMirrored = true, q.WantsStorage()
 	if !q.Policies().Mirrors() {
 		return
 	}

@@ -159,7 +159,9 @@ func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer,
 	if s.Life.Ready() {
 		consumers = s.messaging.ConsumersOf(record.ID)
 	}
-	return s.describe([]*topology.Queue{record})[0], consumers, nil
+	q := s.describe([]*topology.Queue{record})[0]
+	q.InForce = s.settingsInForce(record)
+	return q, consumers, nil
 }
 
 func (s *Source) Holders(vhost, name string) []apitypes.Holder {
@@ -204,6 +206,7 @@ func (s *Source) describeWith(records []*topology.Queue, count func(entry.GroupI
 		if applied := q.Policies(); applied != nil {
 			queues[i].Policy, queues[i].Operator, queues[i].Effective = apitypes.OrNull(applied.Policy), apitypes.OrNull(applied.Operator), applied.Definition
 			queues[i].OverflowByPolicy = q.OverflowByPolicy()
+			queues[i].Overrides, queues[i].Paused = q.Overrides().Settings(), q.IsPaused()
 		}
 		addMirroring(&queues[i], q)
 		addDeliveryLimit(&queues[i], q, s.DefaultDeliveryLimit)

@@ -20,6 +20,7 @@ const (
 	redeliveryLoop
 	stuckConsumers
 	nearLimit
+	paused
 	notMirrored
 	brokenExchange
 	readerBehind
@@ -31,7 +32,7 @@ const (
 // attentionNames holds the reasons' names in the API, in bit order.
 var attentionNames = [...]string{
 	apitypes.ReasonOldMessages, apitypes.ReasonNoConsumers, apitypes.ReasonGrowing,
-	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit,
+	apitypes.ReasonRedeliveryLoop, apitypes.ReasonStuckConsumers, apitypes.ReasonNearLimit, apitypes.ReasonPaused,
 	apitypes.ReasonNotMirrored, apitypes.ReasonBrokenExchange, apitypes.ReasonReaderBehind,
 	apitypes.ReasonDiscarding, apitypes.ReasonWaitsForRoom, apitypes.ReasonUnavailable,
 }
@@ -79,6 +80,9 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	if q.NotMirrored {
 		a |= notMirrored
 	}
+	if q.Paused {
+		a |= paused
+	}
 	if q.Backlog() == 0 && q.Unacked == 0 && q.Delayed == 0 {
 		return a
 	}
@@ -93,6 +97,9 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	if !own || q.OverflowByPolicy {
 		overflow, _ = q.Effective["overflow"].(string)
 	}
+	if override := q.Overrides["overflow"]; override != nil {
+		overflow, _ = override.(string)
+	}
 	if q.Delayed > 0 && strings.HasPrefix(overflow, "reject-publish") {
 		length, bytes = length+q.Delayed, q.Bytes-q.BytesUnacked // Delayed messages can fill such a queue.
 	}
@@ -103,10 +110,13 @@ func attentionOf(q *apitypes.Queue, now time.Time) (a attention) {
 	return a
 }
 
-// limitOf returns a queue's limit from its arguments and policies, or +Inf if the queue has no limit.
+// limitOf returns a queue's limit from its overrides, arguments and policies, or +Inf if the queue has no limit.
 func limitOf(q *apitypes.Queue, name string) float64 {
-	limit := math.Inf(1)
-	for _, value := range []any{q.Arguments["x-"+name], q.Effective[name]} {
+	limit, values := math.Inf(1), [2]any{q.Arguments["x-"+name], q.Effective[name]}
+	if override := q.Overrides[name]; override != nil {
+		values = [2]any{override}
+	}
+	for _, value := range values {
 		if n, ok := amqp.Integer(value); ok && n >= 0 {
 			limit = min(limit, float64(n))
 		}

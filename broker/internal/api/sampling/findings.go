@@ -43,9 +43,12 @@ var advice = []apitypes.Attention{
 		Advice: apitypes.NotMirroredAdvice,
 	},
 	{
+		Reason: apitypes.ReasonPaused,
+		Advice: apitypes.PausedAdvice,
+	},
+	{
 		Reason: apitypes.ReasonNearLimit,
-		Advice: "Add consumers or raise the limit. A full queue drops or refuses messages. " +
-			"If the limit is the queue's own argument, no policy can raise it: replace the queue.",
+		Advice: "Add consumers, or raise the limit with mirrormq queue set. A full queue drops or refuses messages.",
 	},
 	{
 		Reason: apitypes.ReasonUnroutable,

@@ -90,7 +90,7 @@ func (s *queueSample) sums() messageSums {
 
 // isIdle reports whether a queue's samples stay right until its leader reports a change.
 func isIdle(r *rate[queueSample]) bool {
-	const lasting = oldMessages | noConsumers | nearLimit | notMirrored
+	const lasting = oldMessages | noConsumers | nearLimit | paused | notMirrored
 	same := r.before.Counters == r.after.Counters && r.before.sums() == r.after.sums() && r.before.ready == r.after.ready
 	return same && r.after.known == allRates && r.after.unacked == 0 && r.after.needs&^lasting == 0
 }

@@ -92,6 +92,7 @@ func compare(wanted, now *topology.State, by string) *plan {
 	}
 	for _, q := range wanted.Registry().All() {
 		existing := now.RegisteredQueue(q.Vhost, q.Name)
+		p.compareOverrides(q, existing, now)
 		if existing == nil {
 			p.queues = append(p.queues, q)
 			continue

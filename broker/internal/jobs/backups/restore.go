@@ -147,6 +147,7 @@ func (j *restoration) declare(ctx context.Context) error {
 	for i := range j.plan.policies { // Policies come first, so that they apply to new queues from the start.
 		c.add(topology.AppendPutPolicy(c.ops, &j.plan.policies[i]))
 	}
+	j.plan.addOverrides(&c)
 	for _, x := range j.plan.exchanges {
 		c.add(topology.AppendDeclareExchange(c.ops, x))
 	}
@@ -160,7 +161,7 @@ func (j *restoration) declare(ctx context.Context) error {
 		made, created, err := j.Metadata.Declarer.DeclareQueueWithin(ctx, j.plan.limits, topology.Queue{
 			Vhost: q.Vhost, Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Mirroring: topology.Mirrored,
 			Arguments: q.Arguments, Type: q.Type, AckQuorum: q.AckQuorum,
-		})
+		}.WithOverrides(q.Overrides()))
 		if err == nil && !created {
 			err = errors.New("another client declared it during the restore")
 		}

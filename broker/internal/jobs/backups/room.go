@@ -49,7 +49,7 @@ func (p *plan) findRooms(r *backupfile.Reader, wanted, now *topology.State) erro
 			return err
 		}
 		for _, q := range wanted.Queues(v.Name) {
-			after := *q
+			after := q.WithOverrides(p.overridesAfter(q))
 			attach(&after)
 			one := &room{of: q, settings: queueargs.Settings(&after), held: p.held[q.ID]}
 			if err := checkLevel(one, r, now); err != nil {

@@ -128,8 +128,16 @@ func (p *plan) planQueues(d *File) error {
 		}
 		existing := p.queue(q.Vhost, wanted.Name)
 		wanted.TakeDefaultType(p.vhosts[q.Vhost].QueueType(p.options.queueType), existing)
+		if err := p.checkOverrides(wanted, at); err != nil {
+			return err
+		}
 		if existing != nil {
-			p.skipIfDifferent(at, topology.CheckQueueEquivalent(existing, wanted))
+			difference := topology.CheckQueueEquivalent(existing, wanted)
+			if difference == nil && p.planOverrides(existing, wanted) {
+				p.made++
+			} else {
+				p.skipIfDifferent(at, difference)
+			}
 			return nil
 		}
 		p.attachPolicies(wanted)

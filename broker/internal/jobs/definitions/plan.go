@@ -27,6 +27,7 @@ type plan struct {
 	newUsers    []users.User
 	exchanges   []*topology.Exchange
 	queues      []*topology.Queue
+	overrides   []overriding
 	bindings    []topology.Binding
 	policies    []policies.Policy
 	permissions []users.Permission
@@ -201,6 +202,9 @@ func (p *plan) ops() ([]byte, error) {
 	}
 	for _, q := range p.queues {
 		add(topology.AppendDeclareQueue(b, q))
+	}
+	for _, o := range p.overrides {
+		add(topology.AppendChangeOverrides(b, o.queue.ID, o.change))
 	}
 	for i := range p.bindings {
 		add(topology.AppendBind(b, &p.bindings[i]))

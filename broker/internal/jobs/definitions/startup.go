@@ -23,7 +23,7 @@ type StartupConfig struct {
 // Load applies a file. If the file has the same hash as the last applied file, only the transient
 // objects are applied, because a restart removes those objects.
 func (s *Store) Load(ctx context.Context, f StartupConfig) error {
-	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser}
+	d, o := f.File, Options{Hash: f.Hash, New: f.NewUser, isStartup: true}
 	if err := s.Metadata.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -33,7 +33,7 @@ func (s *Store) Load(ctx context.Context, f StartupConfig) error {
 		if t.Definitions() != o.Hash || f.NewUser != "" {
 			return
 		}
-		o.Hash = ""
+		o.Hash, o.keepsOverrides = "", true
 		d = d.Transient(func(vhost string) bool {
 			_, there := t.Vhost(vhost)
 			return there

@@ -55,7 +55,9 @@ type Options struct {
 	// Fence must hold when the import takes effect. Otherwise the import returns topology.ErrFenced.
 	Fence topology.Fence
 
-	queueType string // Config.DefaultQueueType
+	queueType      string // Config.DefaultQueueType
+	isStartup      bool
+	keepsOverrides bool // existing queues keep their overrides, because the file was applied before
 }
 
 // Import applies the definitions atomically. After an error other than apitypes.ErrInvalid or apitypes.ErrRefused,

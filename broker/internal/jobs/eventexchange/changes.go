@@ -94,6 +94,8 @@ func objectHeaders(object any) amqp.Table {
 		return amqp.Table{"exchange": o.Exchange, "write": o.Write, "read": o.Read}
 	case policies.Policy:
 		return amqp.Table{"pattern": o.Pattern, "definition": o.Definition, "priority": o.Priority, "apply-to": o.ApplyTo}
+	case policies.Overrides:
+		return amqp.Table{"overrides": amqp.Table(o)}
 	case topology.QueuePolicy:
 		if o.Policy != nil {
 			headers = objectHeaders(*o.Policy)

@@ -13,7 +13,7 @@ import (
 // and the broker's setting.
 func ConsumerTimeout(q *topology.Queue, own any, broker time.Duration) time.Duration {
 	var ofPolicy any // It counts if the queue's argument is invalid, which release 0.2.0 allowed.
-	if applied := q.Policies(); applied != nil {
+	if applied := q.Policies(); applied != nil && applied.Overrides()["consumer-timeout"] == nil {
 		ofPolicy = applied.Definition["consumer-timeout"]
 	}
 	for _, v := range [...]any{own, q.Argument("x-consumer-timeout"), ofPolicy} {

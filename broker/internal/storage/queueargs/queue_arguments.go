@@ -25,6 +25,7 @@ func Settings(q *topology.Queue) queue.Settings {
 	if limit, ok := amqp.Integer(q.Argument("x-delivery-limit")); ok && limit >= 0 {
 		s.LimitsDeliveries, s.DeliveryLimit = true, uint32(min(limit, math.MaxUint32))
 	}
+	s.Paused = q.IsPaused()
 	s.SingleActive, _ = q.Arguments["x-single-active-consumer"].(bool)
 	if n, ok := amqp.Integer(q.Argument("x-max-length")); ok && n >= 0 {
 		s.LimitsLength, s.MaxLength = true, uint64(n)
@@ -47,13 +48,13 @@ func Settings(q *topology.Queue) queue.Settings {
 	return s
 }
 
-// ExpiresByPolicy reports whether a policy deletes q once it has been unused for the given time.
+// ExpiresByPolicy reports whether a policy or an override deletes q once it has been unused for the given time.
 func ExpiresByPolicy(q *topology.Queue, unused time.Duration) bool {
 	applied := q.Policies()
 	if applied == nil {
 		return false
 	}
-	limit, _ := amqp.Integer(applied.Definition["expires"])
+	limit, _ := amqp.Integer(applied.Argument(q.Type, "x-expires", nil))
 	return limit > 0 && lifetime(limit) <= unused
 }
 

@@ -11,10 +11,7 @@ import (
 // Retry returns q's settings for delayed retry. Invalid values
 // count as absent, because earlier releases stored the arguments without a check.
 func Retry(q *topology.Queue) (r queue.Retry) {
-	kind := q.Arguments["x-delayed-retry-type"]
-	if p := q.Policies(); p != nil && p.Definition["delayed-retry-type"] != nil {
-		kind = p.Definition["delayed-retry-type"] // As in RabbitMQ, an operator can overrule the program.
-	}
+	kind := q.Argument("x-delayed-retry-type")
 	r.AfterFailure, r.AfterReturn = kind == "all" || kind == "failed", kind == "all" || kind == "returned"
 	if !r.Enabled() {
 		return r

@@ -23,10 +23,10 @@ type queueExpiry struct {
 	metadata Metadata
 }
 
-// watchQueue starts a queue's timer, if the queue has x-expires.
+// watchQueue starts a queue's timer, if the queue has x-expires. A paused queue doesn't expire.
 func (e *queueExpiry) watchQueue(q entry.QueueID) {
 	info, _ := e.replica.State.Queue(q)
-	if info.Settings.UnusedFor != 0 {
+	if info.Settings.UnusedFor != 0 && !info.Settings.Paused {
 		e.ttl.watch(q, info.Settings.UnusedFor)
 	}
 }
