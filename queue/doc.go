@@ -77,7 +77,6 @@
 //  5. In a queue that is ordered by key, a consumer skips the messages whose keys other consumers
 //     hold: see order.go.
 //  6. A queue waits while paused messages and the keys of rule 5 take too much memory: see pending_limit.go.
-//  7. A queue with Settings.Paused delivers nothing.
 //
 // # Index of the code
 //

@@ -295,15 +295,9 @@ func (sw *streamWriter) trim(q *queueState, fx *Effects) {
 	s, limits := q.stream, q.settings.Stream
 	for len(s.Segments) > 0 {
 		oldest := s.Segments[0]
-		due := limits.expiryOf(oldest)
-		var why figures.Removal
-		switch {
-		case sw.current.now >= due:
-			why = figures.Expired
-		case s.bytes-s.Segments[len(s.Segments)-1].Bytes > limits.MaxBytes:
-			why = figures.OverLengthLimit
-		default: // The segment stays, and needs an op Trim when it expires.
-			sw.trimDue = min(sw.trimDue, due)
+		why, isRemoved := limits.removes(s.Segments, s.bytes, sw.current.now)
+		if !isRemoved { // The segment needs an op Trim when it expires.
+			sw.trimDue = min(sw.trimDue, limits.expiryOf(oldest))
 			return
 		}
 		s.bytes -= oldest.Bytes
@@ -312,6 +306,15 @@ func (sw *streamWriter) trim(q *queueState, fx *Effects) {
 		fx.Streams = append(fx.Streams, chunks.Change{Queue: q.id, Segment: oldest})
 		s.Segments = s.Segments[1:]
 	}
+}
+
+// removes reports whether the limits remove the first of a stream's segments, and why. The segments have the given
+// size together. The last one doesn't count towards MaxBytes.
+func (s StreamSettings) removes(segments []chunks.Segment, bytes uint64, now int64) (why figures.Removal, ok bool) {
+	if now >= s.expiryOf(segments[0]) {
+		return figures.Expired, true
+	}
+	return figures.OverLengthLimit, bytes-segments[len(segments)-1].Bytes > s.MaxBytes
 }
 
 // trimAll applies an op Trim. It costs O(queues).
@@ -332,6 +335,23 @@ type Streams struct {
 
 // Streams returns the group's streams. It allocates nothing.
 func (m *Machine) Streams() Streams { return Streams{&m.queues, &m.streams} }
+
+// Surplus returns the number of messages that a stream would remove at the given time, if it had these limits.
+func (ss Streams) Surplus(id entry.QueueID, limits StreamSettings, now int64) uint64 {
+	q := ss.queues.find(id)
+	if q == nil || q.stream == nil {
+		return 0
+	}
+	s := q.stream
+	next, bytes := s.First(), s.bytes
+	for i, segment := range s.Segments {
+		if _, isRemoved := limits.removes(s.Segments[i:], bytes, now); !isRemoved {
+			break
+		}
+		next, bytes = segment.Next, bytes-segment.Bytes
+	}
+	return s.jumps.Messages(s.First(), next)
+}
 
 // ForgetSegments removes a stream's n oldest segments without an op. Its caller has found that the files of those
 // segments are gone. It is only for the last replica of a group, because other replicas would differ afterwards.

@@ -28,7 +28,7 @@ var withoutBroker = []string{"serve", "cluster", "salvage", "translate", "log", 
 // brokerCommands returns a valid command line for each command that uses a broker.
 func brokerCommands(t *testing.T) map[string][]string {
 	special := map[string]string{
-		"publish": "1 body", "policy set": "1 1 --ttl 1m", "shovel add": "1 --from-queue a --to-queue b", "delayed cancel": "1 --all",
+		"publish": "1 body", "policy set": "1 1 --ttl 1m", "queue set": "1 --ttl 1m", "shovel add": "1 --from-queue a --to-queue b", "delayed cancel": "1 --all",
 		"delayed release": "1 --all", "mqtt-session delete": "1", "standby limit": "0", "login test": "1 --certificate",
 		"backup": "-", "restore": "-", "definitions import": "-",
 		"cluster open": "--backbone 127.0.0.1:1 --cluster-secret-file " + writeSecret(t),

@@ -33,6 +33,7 @@ var layouts = map[string]help.Layout{
 		queueLimits, queueRetries, duplicates,
 		{Title: "Other settings", Flags: []string{"ack-quorum", "alternate", "consumer-timeout", "federation-upstream", "federation-upstream-set", "arg"}},
 	}},
+	"queue set": {Groups: []help.Group{queueLimits, queueRetries, duplicates}},
 	"shovel add": {Groups: []help.Group{
 		{Title: "Source", Flags: []string{"from-queue", "from-exchange", "from-key", "from", "from-password-file"}},
 		{Title: "Destination", Flags: []string{"to-queue", "to-exchange", "to-key", "to", "to-password-file"}},

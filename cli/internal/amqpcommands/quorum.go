@@ -74,6 +74,8 @@ func tellAckQuorum(c *cli.Context, vhost, queue string) {
 	case q == nil:
 	case q.AckQuorumNote != "":
 		ui.Say(c, "the ack quorum is %s; %s", q.AckQuorum, q.AckQuorumNote)
+	case q.Overrides["ack-quorum"] != nil:
+		ui.Say(c, "the ack quorum is %s, by an override", q.AckQuorum)
 	case q.Effective["ack-quorum"] != nil:
 		ui.Say(c, "the ack quorum is %s, by a policy", q.AckQuorum)
 	}

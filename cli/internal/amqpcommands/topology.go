@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/diagnose"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -155,15 +156,17 @@ the binding does not exist.
 
 Examples:
    mirrormq unbind logs errors --routing-key '*.error'`,
-		Flags: bindFlags(),
+		Flags: append(bindFlags(), consent.YesFlag()),
 		Action: func(c *cli.Context) error {
-			return bind(c, "unbound from", (*amqp091.Channel).ExchangeUnbind,
+			return bind(c, unbound, (*amqp091.Channel).ExchangeUnbind,
 				func(ch *amqp091.Channel, queue, key, exchange string, _ bool, t amqp091.Table) error {
 					return ch.QueueUnbind(queue, key, exchange, t)
 				})
 		},
 	}
 }
+
+const unbound = "unbound from"
 
 type bindFunc func(ch *amqp091.Channel, destination, key, source string, noWait bool, t amqp091.Table) error
 
@@ -181,6 +184,11 @@ func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
 		call, kind = exchange, "exchange"
 	}
 	return withSession(c, func(s *session) error {
+		if verb == unbound {
+			if err := confirmUnbinding(c, s.vhost, args[0], kind, args[1]); err != nil {
+				return err
+			}
+		}
 		if err := call(s.Channel, args[1], c.String("routing-key"), args[0], false, table); err != nil {
 			return err
 		}
@@ -217,6 +225,7 @@ func deleteFlags(more ...cli.Flag) []cli.Flag {
 	flags := []cli.Flag{
 		&cli.BoolFlag{Name: "if-unused", Usage: "only if nothing uses it"},
 		&cli.BoolFlag{Name: "if-exists", Usage: "succeed even if it does not exist"},
+		consent.YesFlag(),
 	}
 	flags = append(flags, more...)
 	return amqpFlags(append(flags, jsonFlag())...)
@@ -267,6 +276,9 @@ func deleteQueue(c *cli.Context, name string) error {
 		if gone, err := missing(c, err, dropResult{name, s.vhost, 0}); gone || err != nil {
 			return err
 		}
+		if err := confirmQueueDeletion(c, s.vhost, name); err != nil {
+			return err
+		}
 		before := &apitypes.Queue{}
 		if !c.Bool("if-empty") { // AMQP's answer leaves out the unacked messages, and the dead letters that wait.
 			before = diagnose.Queue(c, s.vhost, name)
@@ -291,6 +303,9 @@ func deleteExchange(c *cli.Context, name string) error {
 			return ch.ExchangeDeclarePassive(name, "direct", false, false, false, false, nil)
 		})
 		if gone, err := missing(c, err, nameResult{name, s.vhost}); gone || err != nil {
+			return err
+		}
+		if err := confirmExchangeDeletion(c, s.vhost, name); err != nil {
 			return err
 		}
 		held := heldBy(s, name)

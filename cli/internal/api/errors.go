@@ -53,6 +53,8 @@ func (a *Client) StatusError(path string, answer *http.Response, body []byte) er
 		}
 		return exit.Errorf(exit.Refused, "check user and password in "+a.source+"; guest may log in over loopback only",
 			"%s refused the login of user %q", a.Host(), a.User)
+	case http.StatusMethodNotAllowed:
+		return fmt.Errorf("%s answered %w", a.Host(), ErrNoSuchMethod)
 	case http.StatusNotFound:
 		if object.Error == "" || isBareNotFound(object) {
 			return exit.Errorf(exit.NotFound, "", "%s has no %s", a.Host(), path)
@@ -72,3 +74,6 @@ func (a *Client) rightsHint(kind amqp.Kind) string {
 	}
 	return "an administrator can replace a user's tags: " + ui.CommandLine("user tags", "", []string{a.User, "TAG"})
 }
+
+// ErrNoSuchMethod is returned for the status 405, which RabbitMQ also gives for some paths that it lacks.
+var ErrNoSuchMethod = errors.New("405 Method Not Allowed")

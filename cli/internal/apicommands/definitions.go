@@ -2,7 +2,6 @@ package apicommands
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -43,9 +43,10 @@ Examples:
 		}, {
 			Name: "import", Usage: "create the definitions listed in a MirrorMQ or RabbitMQ file", ArgsUsage: "FILE",
 			Description: `Imports everything or nothing. On failure, the error names the definition at fault.
-Use - for standard input. Nothing is deleted. Existing queues, exchanges and
+Use - for standard input. It deletes no object. Existing queues, exchanges and
 bindings stay unchanged, and are reported if the file defines them differently. The
-import overwrites existing users, permissions, policies, limits and parameters.
+import overwrites existing users, permissions, policies, limits and parameters. If
+that discards messages or widens rights, the command says so first, and asks.
 
 With --skip-unsupported, the import leaves out and lists what MirrorMQ does not
 support, such as the queue and exchange types of plugins. A malformed definition
@@ -57,6 +58,8 @@ Examples:
    mirrormq definitions import --vhost test shop.json`,
 			Flags: api.SlowFlags(importTimeout,
 				vhost("put all queues, exchanges, bindings, policies and parameters of the file into `VHOST`"),
+				&cli.BoolFlag{Name: "skip-other-vhosts", Usage: "with --vhost: leave out the objects that name another vhost"},
+				consent.YesFlag(),
 				&cli.BoolFlag{Name: "skip-unsupported", Usage: "leave out what MirrorMQ does not support, and import the rest"},
 			),
 			Action: cmdline.WithArgument("a file, or - for standard input", importDefinitions),
@@ -101,23 +104,22 @@ func exportDefinitions(c *cli.Context) error {
 }
 
 func importDefinitions(c *cli.Context, source string) error {
+	if c.Bool("skip-other-vhosts") && c.String("vhost") == "" {
+		return exit.Usagef("--skip-other-vhosts needs --vhost")
+	}
 	text, err := files.ReadInput(c, source, io.ReadAll)
 	if err != nil {
 		return err
 	}
-	var listed struct{ Policies []policy }
-	_ = json.Unmarshal(text, &listed) // The broker says what is wrong with the file.
-	for _, p := range listed.Policies {
-		p.Vhost, p.ApplyTo = cmp.Or(c.String("vhost"), p.Vhost), cmp.Or(p.ApplyTo, "all")
-		if p.checkNames() == nil {
-			if _, err := warnOfLosses(c, &p); err != nil {
-				return err
-			}
-		}
-	}
 	path := definitionsPath(c) + "?report=true"
 	if c.Bool("skip-unsupported") {
 		path += "&skip-unsupported=true"
+	}
+	if c.Bool("skip-other-vhosts") {
+		path += "&skip-other-vhosts=true"
+	}
+	if err := consent.Before(c, http.MethodPost, path, text); err != nil {
+		return err
 	}
 	var done apitypes.Imported
 	err = api.With(c, func(ctx context.Context, a *api.Client) error {
@@ -134,6 +136,15 @@ func importDefinitions(c *cli.Context, source string) error {
 	}
 	for _, passed := range done.Passed {
 		ui.Say(c, "passed over: %s", passed)
+	}
+	for _, section := range done.IgnoredSections {
+		ui.Say(c, "passed over: the section %q", section)
+	}
+	for _, vhost := range done.SkippedVhosts {
+		ui.Say(c, "passed over: the vhost %q", vhost)
+	}
+	if done.Made+done.Kept+len(done.Passed)+len(done.LeftOut) == 0 {
+		ui.Say(c, "warning: the import found no definitions in %s", source)
 	}
 	for _, one := range done.LeftOut {
 		ui.Say(c, "left out: %s", one)

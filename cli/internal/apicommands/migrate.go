@@ -10,6 +10,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -192,7 +193,7 @@ func changeMigration(c *cli.Context, m *apitypes.Migration) error {
 		return exit.Errorf(exit.Refused, "to stay at the old broker, give --back --finish; to come here after all, give --forward first",
 			"the migration is on its way back to the old broker")
 	}
-	if question := changeQuestion(c, m); question != "" && !c.Bool("yes") && canAsk(c) && !agrees(c, question) {
+	if question := changeQuestion(c, m); question != "" && !c.Bool("yes") && consent.CanAsk(c) && !consent.Agrees(c, question) {
 		return exit.Errorf(exit.Interrupted, "", "nothing was changed")
 	}
 	for _, flag := range migrationChanges {

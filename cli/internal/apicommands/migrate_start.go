@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -190,9 +191,9 @@ func approveStart(c *cli.Context, source *apitypes.MigrationSource) error {
 		return errBlocked()
 	case c.Bool("yes") || (!report.Has(apitypes.FindingLeftOut) && !report.Has(apitypes.FindingUnread)):
 		return nil
-	case !canAsk(c):
+	case !consent.CanAsk(c):
 		return exit.Errorf(exit.Usage, "read the report, and give --yes to start anyway", "the migration would leave something out, so it has not started")
-	case !agrees(c, "Not everything will come along. Start anyway? [y/N] "):
+	case !consent.Agrees(c, "Not everything will come along. Start anyway? [y/N] "):
 		return exit.Errorf(exit.Interrupted, "", "the migration has not started")
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -141,7 +142,7 @@ func (d *mqttDeletion) run() error {
 	}
 	err := d.printPreview(&ui.Lines{W: c.App.ErrWriter})
 	if err == nil && len(d.Targets) > 0 {
-		err = confirm(c, "Delete? [y/N] ")
+		err = consent.Confirm(c, "Delete? [y/N] ")
 	}
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -43,7 +44,7 @@ A will that still waits for its delay is published.
 Examples:
    mirrormq mqtt-session delete sensor-17
    mirrormq mqtt-session delete --address 10.0.0.7 --away 12h --dry-run`,
-		Flags:  api.SlowFlags(30*time.Second, sessionFlags(mqttVhostFlag(), previewFlag(), yesFlag())...),
+		Flags:  api.SlowFlags(30*time.Second, sessionFlags(mqttVhostFlag(), previewFlag(), consent.YesFlag())...),
 		Action: mqttSessionDelete,
 	})
 }

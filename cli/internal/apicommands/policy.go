@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -36,10 +37,10 @@ func PolicyCommand() *cli.Command {
 			Description: `Examples:
    mirrormq policy delete short-lived
    mirrormq policy delete cap --operator`,
-			Flags: api.Flags(policyVhostFlag(), yesFlag(), &cli.BoolFlag{Name: "operator", Usage: "delete an operator policy"}),
+			Flags: api.Flags(policyVhostFlag(), consent.YesFlag(), &cli.BoolFlag{Name: "operator", Usage: "delete an operator policy"}),
 			Action: func(c *cli.Context) error {
 				if p := namedPolicy(c, c.Args().First()); c.NArg() == 1 && p.checkNames() == nil {
-					if err := confirmLosses(c, &p); err != nil {
+					if err := consent.Before(c, http.MethodDelete, p.path(), nil); err != nil {
 						return err
 					}
 				}

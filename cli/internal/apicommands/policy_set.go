@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/precedence"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
@@ -30,8 +31,8 @@ func policySetCommand() *cli.Command {
 		Name: "set", Usage: "create a policy, or replace all of its settings", ArgsUsage: "NAME PATTERN",
 		Description: `The policy applies at once to the queues or exchanges whose names match the
 regular expression PATTERN. If several policies match, only the one with the
-highest priority applies. An operator policy adds its limits on top. If a length
-limit makes queues drop messages, the command says how many, and asks. A policy
+highest priority applies. An operator policy adds its limits on top. If queues would
+lose messages by it, the command says how many, and asks. A policy
 can't raise a limit that a queue has declared: the command names such queues,
 and mirrormq queue set can.
 
@@ -41,7 +42,7 @@ Examples:
    mirrormq policy set unrouted '^events$' --alternate unrouted
    mirrormq policy set cap '.*' --operator --max-length-bytes 1GiB`,
 		Flags: api.Flags(append([]cli.Flag{
-			policyVhostFlag(), yesFlag(),
+			policyVhostFlag(), consent.YesFlag(),
 			&cli.StringFlag{Name: "apply-to", Usage: "apply to `OBJECTS`: queues, exchanges, all, classic_queues, quorum_queues or streams (default: those that take the settings)"},
 			&cli.Int64Flag{Name: "priority", Usage: "win over matching policies with a priority below `N`"},
 			&cli.BoolFlag{Name: "operator", Usage: "set an operator policy, which only administrators can change"},
@@ -51,7 +52,11 @@ Examples:
 			if err != nil {
 				return err
 			}
-			if err := confirmLosses(c, &p); err != nil {
+			body, err := json.Marshal(p)
+			if err != nil {
+				return err
+			}
+			if err := consent.Before(c, http.MethodPut, p.path(), body); err != nil {
 				return err
 			}
 			return api.With(c, func(ctx context.Context, a *api.Client) error { return policySet(ctx, c, a, &p) })

@@ -138,8 +138,9 @@ func TestPolicyListNamesThePoliciesWithFormerRules(t *testing.T) {
 
 func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 	run := startShell(t)
+	run("queue declare dead").Want(t, exit.OK)
 	for name, flags := range map[string]string{
-		"a": "", "b": "--dead-letter x", "c": "--overflow reject-publish", "d": "--max-length 10", "full": "--max-length-bytes 100000",
+		"a": "", "b": "--dead-letter= --dead-letter-key dead", "broken": "--dead-letter x", "c": "--overflow reject-publish", "d": "--max-length 10", "full": "--max-length-bytes 100000",
 		"quorum": "--overflow reject-publish --arg x-queue-type=quorum", "placed": "--arg x-queue-leader-locator=balanced",
 	} {
 		run("queue declare "+name+" "+flags).Want(t, exit.OK)
@@ -152,8 +153,10 @@ func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 		{"set wide ^[ab]$ --max-length 10 --priority 5", ""},
 		{"set narrow ^[abc]$ --max-length 3", ""}, // The policy "wide" wins, and c refuses publishes instead.
 		{"set cap ^b$ --operator --max-length 2", `dead-letters 8 of the 10 messages in queue "b"`},
+		{"set idle ^broken$ --operator --expires 1h", `queue "broken" has no consumer, and expires with its 10 messages after 1h0m0s`},
+		{"set lost ^broken$ --max-length 2", `deletes 8 of the 10 messages in queue "broken"`},
 		{"delete wide", `deletes 7 of the 10 messages in queue "a"`},
-		{"set bytes ^d$ --max-length-bytes 45000", `deletes about 6 of the 10 messages in queue "d"`},
+		{"set bytes ^d$ --max-length-bytes 45000", `deletes 6 of the 10 messages in queue "d"`},
 		{"set roomy ^full$ --max-length 10", ""},
 		{"set over ^(c|quorum)$ --max-length 9 --overflow drop-head --priority 9", `deletes 1 of the 10 messages in queue "quorum"`},
 		{`set place ^placed$ --max-length 8 --arg max-in-memory-length:=1`, ""},

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -117,9 +118,9 @@ func requireConsent(c *cli.Context, question string) error {
 	switch {
 	case c.Bool("yes"):
 		return nil
-	case !canAsk(c):
+	case !consent.CanAsk(c):
 		return exit.Usagef("without a terminal, this needs --yes; nothing was changed")
-	case !agrees(c, question):
+	case !consent.Agrees(c, question):
 		return exit.Errorf(exit.Interrupted, "", "nothing was changed")
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/catalogue"
@@ -32,7 +33,7 @@ Examples:
    mirrormq queue set orders --off ttl
    mirrormq queue set orders --unset max-length`,
 		Flags: api.Flags(append([]cli.Flag{
-			queueVhostFlag(),
+			queueVhostFlag(), consent.YesFlag(),
 			&cli.StringSliceFlag{Name: "off", Usage: "turn the `SETTING` off, whatever arguments and policies say; repeatable"},
 			&cli.StringSliceFlag{Name: "unset", Usage: "remove the override of `SETTING`; repeatable"},
 		}, argflags.Override.Flags()...)...),
@@ -43,6 +44,9 @@ Examples:
 func setQueue(c *cli.Context, name string) error {
 	change, err := wantedOverrides(c)
 	if err != nil {
+		return err
+	}
+	if err := consent.Before(c, http.MethodPatch, api.QueuePath(cmp.Or(c.String("vhost"), "/"), name)+"/overrides", change); err != nil {
 		return err
 	}
 	return api.With(c, func(ctx context.Context, a *api.Client) error {

@@ -28,6 +28,9 @@ func TestQueueSetRaisesALimitAndSaysWhereEachValueComesFrom(t *testing.T) {
 	wantField(t, run("queue set q --unset max-length --json"), "overrides", `{"message-ttl":false}`)
 	run(declare).Want(t, exit.OK, "1 message")
 
+	run("queue set q --ack-quorum all").Want(t, exit.OK)
+	wantField(t, run("queue show q --json"), "ack_quorum", `"all"`)
+
 	run("queue set q").Want(t, exit.Usage, "at least one setting")
 	run("queue set q --unset length").Want(t, exit.Usage, "want the name of a setting")
 	run("queue set q --delivery-limit 3").Want(t, exit.Usage, "a queue of type classic has no such setting")

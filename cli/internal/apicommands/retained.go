@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -41,7 +42,7 @@ Subscribers are not told.
 Examples:
    mirrormq retained delete home/hall/light
    mirrormq retained delete 'home/attic/#' --dry-run`,
-		Flags:  api.SlowFlags(30*time.Second, mqttVhostFlag(), search(), previewFlag(), yesFlag()),
+		Flags:  api.SlowFlags(30*time.Second, mqttVhostFlag(), search(), previewFlag(), consent.YesFlag()),
 		Action: cmdline.WithArgument("a topic or a filter", retainedDelete),
 	})
 }

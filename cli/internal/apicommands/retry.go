@@ -1,13 +1,17 @@
 package apicommands
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/url"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -44,6 +48,7 @@ Examples:
 			&cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"},
 			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, headers, routing key or exchange, ignoring case"},
 			&cli.StringFlag{Name: "to", Usage: "move the messages to this `QUEUE` of the same vhost"},
+			consent.YesFlag(),
 			&cli.BoolFlag{Name: "detach", Usage: "start the move, and don't wait for its result"},
 			&cli.BoolFlag{Name: "list", Usage: "list the running and recent moves of QUEUE, or of the whole vhost"},
 			&cli.BoolFlag{Name: "stop", Usage: "stop the running moves of QUEUE"},
@@ -82,6 +87,9 @@ func retry(c *cli.Context) error {
 	if err := checkTargetsAreSafe(c, c.String("to")); err != nil {
 		return retried{}.failure(err, runAgain)
 	}
+	if err := confirmMove(c, args[0]); err != nil {
+		return err
+	}
 	move, err := startMove(c, args[0])
 	switch {
 	case err != nil && c.Context.Err() != nil: // The cluster may have received the request.
@@ -92,6 +100,18 @@ func retry(c *cli.Context) error {
 		return ui.Report(c, move, "the move %s has started; see it with: %s", move.Name, retryCommandLine(move, "--list"))
 	}
 	return awaitMove(c, move)
+}
+
+// confirmMove asks at a terminal if a target may drop some messages as duplicates. A move discards no others.
+func confirmMove(c *cli.Context, queue string) error {
+	if !consent.WouldAsk(c) {
+		return nil
+	}
+	body, err := json.Marshal(apitypes.MoveRequest{Queue: queue, To: c.String("to"), Match: c.String("match")})
+	if err != nil {
+		return err
+	}
+	return consent.Before(c, http.MethodPut, "moves/"+url.PathEscape(c.String("vhost"))+"/new", body)
 }
 
 // checkRetryFlags refuses flags that contradict each other.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -50,7 +51,7 @@ Examples:
 Examples:
    mirrormq stream cut events 5000 --dry-run
    mirrormq stream cut events 5000`,
-		Flags:  flags(yesFlag(), &cli.BoolFlag{Name: "dry-run", Usage: "show the effect, and delete nothing"}),
+		Flags:  flags(consent.YesFlag(), &cli.BoolFlag{Name: "dry-run", Usage: "show the effect, and delete nothing"}),
 		Action: cutStream,
 	}}
 }
@@ -147,7 +148,7 @@ func cutStream(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		return ui.Report(c, preview, "would delete %s; the stream would begin at offset %d", messages, preview.First)
 	}
-	if err := confirm(c, "Delete %s of stream %q? [y/N] ", messages, args[0]); err != nil {
+	if err := consent.Confirm(c, "Delete %s of stream %q? [y/N] ", messages, args[0]); err != nil {
 		return err
 	}
 	request.StreamID = preview.StreamID

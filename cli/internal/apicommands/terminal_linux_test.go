@@ -37,3 +37,20 @@ func TestTheListOfQueuesFitsTheTerminal(t *testing.T) {
 	run("queue list --columns group orders-of-europe").WantOut(t, "GROUP\n1\n")
 	run("queue list --columns nmae").Want(t, exit.Usage, "choose from vhost, name")
 }
+
+func TestATerminalAsksBeforeADeletionTakesMoreWithIt(t *testing.T) {
+	run := startShell(t)
+	for _, line := range []string{"publish --declare q x --count 5", "exchange declare x --auto-delete", "bind x q --routing-key a/b"} {
+		run(line).Want(t, exit.OK)
+	}
+	for command, want := range map[string]string{
+		"queue delete q":               `deletes queue "q" with its 5 messages`,
+		"unbind x q --routing-key a/b": `exchange "x" loses its last binding`,
+	} {
+		if text := clitest.OnTerminal(t, `"$0" `+command+`; echo code $?`, "n\n"); !strings.Contains(text, want) || !strings.Contains(text, "code 130") {
+			t.Errorf("%s printed %q, want %q and the exit code 130", command, text, want)
+		}
+	}
+	run("exchange declare x --passive").Want(t, exit.OK)
+	run("queue delete q").Want(t, exit.OK, "with 5 messages")
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -55,7 +56,7 @@ Examples:
 			return changeTrace(c, name, http.MethodPost, "/stop", nil)
 		}),
 	}, &cli.Command{
-		Name: "delete", Usage: "delete a trace with its steps", ArgsUsage: "NAME", Flags: traceFlags(yesFlag()),
+		Name: "delete", Usage: "delete a trace with its steps", ArgsUsage: "NAME", Flags: traceFlags(consent.YesFlag()),
 		Action: cmdline.WithArgument(traceArgument, deleteTrace),
 	})
 }
@@ -132,7 +133,7 @@ func changeTrace(c *cli.Context, name, method, suffix string, body any) error {
 }
 
 func deleteTrace(c *cli.Context, name string) error {
-	if err := confirm(c, "the trace %q will be deleted with all its steps. Delete it? [y/N] ", name); err != nil {
+	if err := consent.Confirm(c, "the trace %q will be deleted with all its steps. Delete it? [y/N] ", name); err != nil {
 		return err
 	}
 	if err := callTrace(c, name, http.MethodDelete, "", nil, nil); err != nil {

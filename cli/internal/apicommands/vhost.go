@@ -1,19 +1,16 @@
 package apicommands
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
-	"github.com/mirrormq/mirrormq/cli/internal/files"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
@@ -51,10 +48,10 @@ Examples:
 
 Examples:
    mirrormq vhost delete test`,
-			Flags: api.Flags(yesFlag()),
+			Flags: api.Flags(consent.YesFlag()),
 			Action: func(c *cli.Context) error {
 				if c.NArg() == 1 { // Prompt before the API's --timeout starts.
-					if err := confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", c.Args().First()); err != nil {
+					if err := confirmVhostDeletion(c, c.Args().First()); err != nil {
 						return err
 					}
 				}
@@ -132,27 +129,15 @@ func vhostDelete(ctx context.Context, c *cli.Context, a *api.Client, name string
 	return ui.Report(c, map[string]string{"name": name}, "vhost %q was deleted with everything in it", name)
 }
 
-func yesFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "don't ask for confirmation (without a terminal, the command never asks)"}
-}
-
-// confirm asks for confirmation if there is a terminal and --yes is not set.
-func confirm(c *cli.Context, question string, args ...any) error {
-	if c.Bool("yes") || !canAsk(c) || agrees(c, fmt.Sprintf(question, args...)) {
+// confirmVhostDeletion asks at a terminal, even about an empty vhost.
+func confirmVhostDeletion(c *cli.Context, name string) error {
+	if !consent.WouldAsk(c) {
 		return nil
 	}
-	return exit.Errorf(exit.Interrupted, "", "nothing was deleted")
-}
-
-// canAsk reports whether a user at a terminal can answer a question.
-func canAsk(c *cli.Context) bool {
-	return ui.IsTerminal(c.App.Reader) && ui.IsTerminal(c.App.ErrWriter)
-}
-
-// agrees asks a question, and reports whether the answer is yes.
-func agrees(c *cli.Context, question string) bool {
-	_, _ = fmt.Fprint(c.App.ErrWriter, question)
-	answer, _ := files.Await(c.Context, func() (string, error) { return bufio.NewReader(c.App.Reader).ReadString('\n') })
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	return answer == "y" || answer == "yes"
+	found, err := consent.Try(c, http.MethodDelete, api.VhostPath(name), nil)
+	if err != nil {
+		return err
+	}
+	consent.Warn(c, apitypes.DryRun{Losses: found.Losses})
+	return consent.Confirm(c, "vhost %q will be deleted with all its queues and messages. Delete it? [y/N] ", name)
 }

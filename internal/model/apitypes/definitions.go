@@ -14,6 +14,16 @@ type Imported struct {
 	// LeftOut lists the objects and settings that MirrorMQ does not support. It is empty unless the
 	// import was asked to skip them.
 	LeftOut []LeftOut `json:"left_out,omitempty"`
+	Reading
+}
+
+// Reading says where an import departs from its file.
+type Reading struct {
+	// IgnoredSections names the lists of objects that are not read, such as the users in an import into one vhost.
+	IgnoredSections []string `json:"ignored_sections,omitempty"`
+	// An import into one vhost merges all vhosts of a file that has several, unless it is asked to skip the others.
+	MergedVhosts  []string `json:"merged_vhosts,omitempty"`
+	SkippedVhosts []string `json:"skipped_vhosts,omitempty"`
 }
 
 // LeftOut is an object, or a setting of an object, that an import or a migration does not create.

@@ -63,6 +63,8 @@ type MoveRequest struct {
 	Match string   `json:"match,omitempty"`
 	After string   `json:"after,omitempty"`
 	Until string   `json:"until,omitempty"`
+	// QueueTag is optional. If it differs from Browsed.QueueTag now, the ids mean other messages, and the request fails.
+	QueueTag string `json:"queue_tag,omitempty"`
 	// Full lists the targets that get no more messages, so that no message overtakes a refused one.
 	Full []FullQueue `json:"full,omitempty"`
 }

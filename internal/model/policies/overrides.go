@@ -53,6 +53,10 @@ func CheckSettings(queueType string, change Overrides) string {
 		case value == nil:
 		case a.In(queueType) < catalogue.Taken:
 			return fmt.Sprintf("%s: a queue of type %s has no such setting", key, queueType)
+		case a.SkipsAsPolicy(queueType):
+			return fmt.Sprintf("%s: a queue of type %s takes this setting only from its declaration", key, queueType)
+		case value == false && a.Has(catalogue.AckQuorum):
+			return key + ": a queue always has one, so name the quorum"
 		case len(text) > objects.MaxName:
 			return fmt.Sprintf("%s: want up to %d bytes", key, objects.MaxName)
 		case value != false && !fieldvalue.SuitsPolicy(a, value):

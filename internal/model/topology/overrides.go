@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -31,14 +32,14 @@ func (q *Queue) attach(applied *policies.Applied) {
 }
 
 // CheckOverrides says why a queue can't take a change of its overrides, or returns "".
-func CheckOverrides(q *Queue, change policies.Overrides) string {
+func CheckOverrides(s *State, q *Queue, change policies.Overrides) string {
 	switch {
 	case q.IsInternal():
 		return "the broker uses this queue for its own work"
 	case q.IsStream() && change[policies.Paused] != nil:
 		return "a stream can't be paused, because its readers read it at their own pace: stop the readers"
 	}
-	return policies.CheckSettings(q.Type, change.Settings())
+	return cmp.Or(policies.CheckSettings(q.Type, change.Settings()), CheckQuorumSetting(s, amqp.Table(change)))
 }
 
 // CheckOverridesLevel says why no queue can have overrides yet, or returns "".

@@ -62,9 +62,10 @@ func TestInvalidOverridesAreRefused(t *testing.T) {
 		{"classic", "max-length", int64(-1)}, {"classic", "max-length", "many"}, {"classic", "max-length", true},
 		{"classic", "delivery-limit", int64(1)}, {"classic", "x-max-length", int64(1)}, {"classic", "ha-mode", "all"},
 		{"classic", "queue-leader-locator", "balanced"}, {"classic", "alternate-exchange", "x"},
-		{"stream", "message-ttl", int64(1)}, {"stream", policies.Paused, true},
+		{"stream", "message-ttl", int64(1)}, {"stream", policies.Paused, true}, {"stream", "message-deduplication", true},
+		{"classic", "ack-quorum", false},
 	} {
-		if CheckOverrides(&Queue{Name: "q", Type: c.queueType}, policies.Overrides{c.key: c.value}) == "" {
+		if CheckOverrides(New(), &Queue{Name: "q", Type: c.queueType}, policies.Overrides{c.key: c.value}) == "" {
 			t.Errorf("%+v is accepted, want a refusal", c)
 		}
 	}

@@ -213,19 +213,19 @@ func (s *definitionHandlers) exportAccess(d *exportFile) {
 	d.GlobalParameters = views(s.parameterAPI.keptGlobalParameters(), newGlobalParameterView)
 }
 
-// importDefinitions imports definitions atomically.
-func (s *definitionHandlers) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
+// requestedDefinitions reads the file of an import. If it is invalid, it answers the request, and returns nil.
+func (s *definitionHandlers) requestedDefinitions(w http.ResponseWriter, r *http.Request, args []string) *definitions.File {
 	in := definedIn{}
 	if len(args) > 0 {
 		if !s.checkVhost(w, r, args[0]) {
-			return
+			return nil
 		}
-		in = definedIn{args[0], true}
+		in = definedIn{vhost: args[0], only: true, skipsOthers: isSet(r, "skip-other-vhosts")}
 	}
 	text, err := definitionsIn(w, r)
 	if err != nil {
 		badRequest(w, err.Error())
-		return
+		return nil
 	}
 	skips := skipNothing
 	if isSet(r, "skip-unsupported") {
@@ -234,10 +234,19 @@ func (s *definitionHandlers) importDefinitions(w http.ResponseWriter, r *http.Re
 	d, err := readDefinitions(text, in, skips)
 	if err != nil {
 		badRequest(w, err.Error())
-		return
+		return nil
 	}
 	if skips == skipUnsupported {
 		d.RemoveUnsupported()
+	}
+	return d
+}
+
+// importDefinitions imports definitions atomically.
+func (s *definitionHandlers) importDefinitions(w http.ResponseWriter, r *http.Request, args []string) {
+	d := s.requestedDefinitions(w, r, args)
+	if d == nil {
+		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), importTime)
 	defer cancel()
@@ -247,7 +256,7 @@ func (s *definitionHandlers) importDefinitions(w http.ResponseWriter, r *http.Re
 		return
 	}
 	s.logChange(r, "definitions imported over http", "made or changed", done.Made, "the same already", done.Kept, "passed over", len(done.Passed))
-	if isSet(r, "report") || skips == skipUnsupported { // Nothing is left out silently.
+	if isSet(r, "report") || isSet(r, "skip-unsupported") || isSet(r, "skip-other-vhosts") { // Nothing is left out silently.
 		writeJSON(w, done)
 		return
 	}

@@ -12,7 +12,7 @@ import (
 
 // parseMove checks the ids of a request. args holds the vhost and the source queue.
 func parseMove(m *apitypes.MoveRequest, user *login.Identity, args []string) (move backlog.Move, err error) {
-	move = backlog.Move{By: user, Vhost: args[0], From: args[1], To: m.To, Full: m.Full, Selection: backlog.Selection{Match: m.Match}}
+	move = backlog.Move{By: user, Vhost: args[0], From: args[1], To: m.To, Full: m.Full, QueueTag: m.QueueTag, Selection: backlog.Selection{Match: m.Match}}
 	if move.After, err = messageID(m.After); err != nil {
 		return move, fmt.Errorf("after: want the id of a message")
 	}

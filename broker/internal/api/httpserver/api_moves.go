@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -65,13 +66,12 @@ func (s *backlogHandlers) move(w http.ResponseWriter, r *http.Request, args []st
 	}
 }
 
-func (s *backlogHandlers) startMove(w http.ResponseWriter, r *http.Request, args []string) {
-	var body apitypes.MoveRequest
+// requestedMove reads the request that starts a move. If the body is invalid, it answers the request.
+func requestedMove(w http.ResponseWriter, r *http.Request, vhost string) (body apitypes.MoveRequest, move backlog.Move, ok bool) {
 	if !decode(w, r, &body) {
-		return
+		return body, move, false
 	}
-	source := []string{args[0], body.Queue}
-	move, err := parseMove(&body, viewerOf(r).id, source)
+	move, err := parseMove(&body, viewerOf(r).id, []string{vhost, body.Queue})
 	switch {
 	case body.Queue == "":
 		err = errors.New("queue: want the name of a queue")
@@ -80,13 +80,17 @@ func (s *backlogHandlers) startMove(w http.ResponseWriter, r *http.Request, args
 	}
 	if err != nil {
 		badRequest(w, err.Error())
-		return
 	}
-	if !s.checkVhost(w, r, args[0]) {
+	return body, move, err == nil
+}
+
+func (s *backlogHandlers) startMove(w http.ResponseWriter, r *http.Request, args []string) {
+	body, move, ok := requestedMove(w, r, args[0])
+	if !ok || !s.checkVhost(w, r, args[0]) {
 		return
 	}
 	owner := viewerOf(r).owner()
-	if s.peers.forwardedToLeader(w, r, source, marshal(body)) {
+	if s.peers.forwardedToLeader(w, r, []string{args[0], body.Queue}, marshal(body)) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), changeTime)

@@ -101,7 +101,7 @@ func (s *overrideHandlers) overridesOp(vhost, name string, change policies.Overr
 	if q == nil {
 		return nil, nil, apitypes.ErrNotFound
 	}
-	if problem := topology.CheckOverrides(q, change); problem != "" {
+	if problem := read(s.topology, func(state *topology.State) string { return topology.CheckOverrides(state, q, change) }); problem != "" {
 		return nil, nil, apitypes.Invalid("%s", problem)
 	}
 	if problem := read(s.topology, topology.CheckOverridesLevel); problem != "" {

@@ -80,14 +80,20 @@ func (r *permissionRequest) permission(user, vhost string) (p users.Permission, 
 	return users.Permission{User: user, Vhost: vhost, Configure: *r.Configure, Write: *r.Write, Read: *r.Read}, ""
 }
 
-// putPermission sets a user's permissions in a vhost.
-func (s *permissionHandlers) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
+// requestedPermission reads the permission of a PUT. If it is invalid, it answers the request.
+func requestedPermission(w http.ResponseWriter, r *http.Request, args []string) (p users.Permission, ok bool) {
 	var body permissionRequest
 	if !decode(w, r, &body) {
-		return
+		return p, false
 	}
 	p, missing := body.permission(args[1], args[0])
-	if !checkValid(w, cmp.Or(keyMissing(missing), users.CheckPermission(&p))) {
+	return p, checkValid(w, cmp.Or(keyMissing(missing), users.CheckPermission(&p)))
+}
+
+// putPermission sets a user's permissions in a vhost.
+func (s *permissionHandlers) putPermission(w http.ResponseWriter, r *http.Request, args []string) {
+	p, ok := requestedPermission(w, r, args)
+	if !ok {
 		return
 	}
 	e := edit{ops: topology.AppendPutPermission(nil, p), creates: !mayEnter(s.topology, p.User, p.Vhost), missing: errNoUserOrVhost}

@@ -16,13 +16,6 @@ import (
 // policyHandlers serves policies and operator policies.
 type policyHandlers struct {
 	*local
-	source policySource
-}
-
-type policySource interface {
-	// PolicyLosses lists the queues that would drop messages if p were stored. A policy without a
-	// definition stands for its deletion. REQUIRES: any other p has passed policyHandlers.preparePolicy.
-	PolicyLosses(p policies.Policy) ([]apitypes.PolicyLoss, error)
 }
 
 // policyRoutes returns the routes for policies or for operator policies. Both have the same form.
@@ -40,7 +33,6 @@ func (s *policyHandlers) policyRoutes(path string, operator bool, need right) []
 		{path, managing, list},
 		{path + "/*", managing, list},
 		{path + "/*/*", need, managed(with(s.policy), with(s.putPolicy), with(s.deletePolicy))},
-		{path + "/*/*/losses", need, onPost(s.limiters.reads.limitAPI(with(s.policyLosses)))},
 	}
 }
 
@@ -145,24 +137,25 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p polici
 	return p, checkValid(w, problem)
 }
 
-// preparePolicy validates a policy, and gives it the current rules.
-func (s *policyHandlers) preparePolicy(p *policies.Policy) error {
-	keeps := read(s.topology, func(now *topology.State) string { return topology.CheckQuorumSetting(now, p.Definition) })
+// policyOps validates a policy, gives it the current rules, and returns the op that stores it.
+func policyOps(t Topology, p *policies.Policy) ([]byte, error) {
+	keeps := read(t, func(now *topology.State) string { return topology.CheckQuorumSetting(now, p.Definition) })
 	if problem := cmp.Or(policies.Check(p), keeps); problem != "" {
-		return apitypes.Invalid("%s", invalid(problem))
+		return nil, apitypes.Invalid("%s", invalid(problem))
 	}
 	p.Revise()
-	return nil
+	ops, err := topology.AppendPutPolicy(nil, p)
+	if err != nil {
+		return nil, apitypes.Invalid("%w", err)
+	}
+	return ops, nil
 }
 
 // keepPolicy creates or replaces a policy.
 func (s *policyHandlers) keepPolicy(ctx context.Context, p policies.Policy) (created bool, err error) {
-	if err := s.preparePolicy(&p); err != nil {
-		return false, err
-	}
-	ops, err := topology.AppendPutPolicy(nil, &p)
+	ops, err := policyOps(s.topology, &p)
 	if err != nil {
-		return false, apitypes.Invalid("%w", err)
+		return false, err
 	}
 	created, err = s.submit(ctx, edit{ops: ops, creates: withKey(read(s.topology, (*topology.State).Policies), p) == nil})
 	if without := p.WithoutEffect(); err == nil && without != "" {
@@ -177,21 +170,6 @@ func (s *policyHandlers) putPolicy(w http.ResponseWriter, r *http.Request, at po
 			return s.keepPolicy(r.Context(), p)
 		}, "pattern", p.Pattern, "definition", p.Definition)
 	}
-}
-
-func (s *policyHandlers) policyLosses(w http.ResponseWriter, r *http.Request, at policyPath) {
-	p, ok := at.requested(w, r)
-	if !ok {
-		return
-	}
-	if len(p.Definition) > 0 { // A policy without a definition stands for its deletion.
-		if err := s.preparePolicy(&p); err != nil {
-			writeFailure(w, err)
-			return
-		}
-	}
-	losses, err := s.source.PolicyLosses(p)
-	writeResult(w, err, notNil(losses))
 }
 
 func (s *policyHandlers) deletePolicy(w http.ResponseWriter, r *http.Request, at policyPath) {

@@ -41,18 +41,23 @@ func (r *topicPermissionRequest) permission(user, vhost string) (p users.TopicPe
 	return users.TopicPermission{User: user, Vhost: vhost, Exchange: *r.Exchange, Write: *r.Write, Read: *r.Read}, ""
 }
 
-// putTopicPermission sets the routing keys that a user may use when publishing to an exchange, and
-// in bindings that have this exchange as their source.
-func (s *permissionHandlers) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
+// requestedTopicPermission reads the topic permission of a PUT. If it is invalid, it answers the request.
+func requestedTopicPermission(w http.ResponseWriter, r *http.Request, args []string) (p users.TopicPermission, ok bool) {
 	var body topicPermissionRequest
 	if !decode(w, r, &body) {
-		return
+		return p, false
 	}
 	if len(args) > 2 && body.Exchange == nil {
 		body.Exchange = &args[2]
 	}
 	p, missing := body.permission(args[1], args[0])
-	if checkValid(w, cmp.Or(keyMissing(missing), users.CheckTopicPermission(&p))) {
+	return p, checkValid(w, cmp.Or(keyMissing(missing), users.CheckTopicPermission(&p)))
+}
+
+// putTopicPermission sets the routing keys that a user may use when publishing to an exchange, and
+// in bindings that have this exchange as their source.
+func (s *permissionHandlers) putTopicPermission(w http.ResponseWriter, r *http.Request, args []string) {
+	if p, ok := requestedTopicPermission(w, r, args); ok {
 		creates := withKey(read(s.topology, allTopicPermissions), p) == nil
 		e := edit{ops: topology.AppendPutTopicPermission(nil, p), creates: creates, missing: errNoUserOrVhost}
 		s.apply(w, r, "topic permission put over http", p.User, e, "vhost", p.Vhost, "exchange", p.Exchange, "write", p.Write, "read", p.Read)

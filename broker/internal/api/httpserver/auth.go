@@ -95,7 +95,7 @@ func (s *Server) checkPassword(r *http.Request, user, password string) (*login.I
 
 // vhostInPath returns the vhost that a path below /api/ names, or "". RabbitMQ passes it to the backends.
 func vhostInPath(path string) string {
-	segments := strings.Split(strings.TrimSuffix(path, "/"), "/")
+	segments := strings.Split(strings.TrimSuffix(strings.TrimPrefix(path, dryRunPrefix), "/"), "/")
 	at := len(segments)
 	switch segments[0] {
 	case "aliveness-test", "bindings", "consumers", "definitions", "exchanges", "operator-policies",

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/tidwall/gjson"
 
@@ -26,6 +28,8 @@ const MaxDefinitions = 64 << 20
 type definedIn struct {
 	vhost string
 	only  bool
+	// skipsOthers leaves out the objects that name another vhost. Otherwise they are put into this one, as in RabbitMQ.
+	skipsOthers bool
 }
 
 // tolerance says which objects a reader leaves out, instead of failing.
@@ -58,7 +62,7 @@ func readDefinitions(text []byte, in definedIn, skips tolerance) (*definitions.F
 	if err := json.Unmarshal(text, &sections); err != nil {
 		return nil, notDefinitions(text, err)
 	}
-	r := &definitionsReader{sections: sections, in: in, skips: skips}
+	r := &definitionsReader{sections: sections, in: in, skips: skips, vhosts: map[string]bool{}}
 	if !in.only {
 		r.readAccess()
 	}
@@ -77,7 +81,35 @@ func readDefinitions(text []byte, in definedIn, skips tolerance) (*definitions.F
 	if sections["lavinmq_version"] != nil {
 		r.FitLavinMQ()
 	}
+	r.noteUnread()
 	return &r.File, r.err
+}
+
+// noteUnread notes the sections and the vhosts that the import doesn't take as the file has them.
+func (r *definitionsReader) noteUnread() {
+	for _, name := range slices.Sorted(maps.Keys(r.sections)) {
+		if list := gjson.ParseBytes(r.sections[name]); list.IsArray() && list.Get("0").IsObject() {
+			r.IgnoredSections = append(r.IgnoredSections, name)
+		}
+	}
+	if r.in.skipsOthers {
+		delete(r.vhosts, r.in.vhost)
+		r.SkippedVhosts = slices.Sorted(maps.Keys(r.vhosts))
+	} else if len(r.vhosts) > 1 {
+		r.MergedVhosts = slices.Sorted(maps.Keys(r.vhosts))
+	}
+}
+
+// isSkipped notes the vhost that an object names, in an import into one vhost. It reports whether the object is left out.
+func (r *definitionsReader) isSkipped(object []byte) bool {
+	if !r.in.only {
+		return false
+	}
+	vhost := gjson.GetBytes(object, "vhost").Str
+	if vhost != "" {
+		r.vhosts[vhost] = true
+	}
+	return r.in.skipsOthers && vhost != "" && vhost != r.in.vhost
 }
 
 // notDefinitions returns an error that gives the line and column of a JSON syntax error. If the
@@ -96,7 +128,8 @@ func notDefinitions(text []byte, err error) error {
 // definitionsReader reads the sections of a definitions file, and stops at the first error.
 type definitionsReader struct {
 	definitions.File
-	sections map[string]json.RawMessage
+	sections map[string]json.RawMessage // those that are not read yet
+	vhosts   map[string]bool            // see isSkipped
 	in       definedIn
 	skips    tolerance
 	err      error
@@ -106,6 +139,7 @@ type definitionsReader struct {
 // invalid, or is "" for a valid object.
 func eachDefined[T any](r *definitionsReader, section string, fn func(*T, definitions.Position) string) {
 	text := r.sections[section]
+	delete(r.sections, section)
 	if r.err != nil || len(text) == 0 {
 		return
 	}
@@ -115,6 +149,9 @@ func eachDefined[T any](r *definitionsReader, section string, fn func(*T, defini
 		return
 	}
 	for i, object := range objects {
+		if r.isSkipped(object) {
+			continue
+		}
 		at := r.positionOf(section, i, object)
 		var one T
 		problem := ""

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/linkstate"
-	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -77,6 +77,14 @@ func (f *fakeLinks) Restart(_ context.Context, id linkstate.LinkID, user string,
 
 func (f *fakeSource) AwaitSettings(context.Context, *topology.Queue) error { return nil }
 
-func (f *fakeSource) PolicyLosses(policies.Policy) ([]apitypes.PolicyLoss, error) { return nil, nil }
+func (f *fakeSource) DryRun([]byte, func(string, []backlog.Limits) []backlog.Excess) (apitypes.DryRun, []topology.OpResult, error) {
+	return apitypes.NewDryRun(), []topology.OpResult{{}}, nil
+}
+
+func (f *fakeSource) Examine(context.Context, []backlog.Limits) []backlog.Excess { return nil }
+
+func (f *fakeSource) PlanImport(context.Context, *definitions.File, string) (apitypes.Imported, []byte, error) {
+	return apitypes.Imported{}, nil, errors.New("no definitions here")
+}
 
 func (f *fakeSource) Route(string, string, string, map[string]any) ([]string, error) { return nil, nil }

@@ -10,6 +10,7 @@ type handlers struct {
 	controlAPI      *controlHandlers
 	declareAPI      *declareHandlers
 	definitionAPI   *definitionHandlers
+	dryRunAPI       *dryRunHandlers
 	exchangeAPI     *exchangeHandlers
 	healthAPI       *healthHandlers
 	limitsAPI       *limitsHandlers
@@ -43,11 +44,15 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	h.queueAPI = &queueHandlers{local: l, source: c.Source, peers: p, declareAPI: h.declareAPI}
 	h.limitsAPI = &limitsHandlers{local: l}
 	h.overrideAPI = &overrideHandlers{local: l, source: c.Source}
-	h.policyAPI = &policyHandlers{local: l, source: c.Source}
+	h.policyAPI = &policyHandlers{local: l}
 	h.parameterAPI = &parameterHandlers{local: l, limitsAPI: h.limitsAPI, policyAPI: h.policyAPI}
 	h.definitionAPI = &definitionHandlers{
 		local: l, source: c.Source, defaultQueueType: c.DefaultQueueType,
 		release: c.Version, exchangeAPI: h.exchangeAPI, parameterAPI: h.parameterAPI,
+	}
+	h.dryRunAPI = &dryRunHandlers{
+		local: l, source: c.Source, messages: c.Messages, peers: p,
+		declareAPI: h.declareAPI, definitionAPI: h.definitionAPI, overrideAPI: h.overrideAPI,
 	}
 	h.linkAPI = &linkHandlers{local: l, peers: p, parameterAPI: h.parameterAPI}
 	h.healthAPI = &healthHandlers{local: l, source: c.Source, control: c.Control, peers: p}

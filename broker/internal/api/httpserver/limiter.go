@@ -47,6 +47,7 @@ type limiters struct {
 	publishes, gets, imports, probes *limiter
 	browses, moves                   *limiter // for requests that read the disk or wait for other brokers
 	searches                         *limiter // for searches in traces, which may take long
+	dryRuns                          *limiter // each copies the topology, so only one runs at a time
 	commands                         *limiter // for the rabbitmqadmin script
 }
 
@@ -54,7 +55,7 @@ func newLimiters() limiters {
 	return limiters{
 		reads: newLimiter(maxConcurrentReads), publishes: newLimiter(maxConcurrentWaiting), gets: newLimiter(maxConcurrentWaiting),
 		imports: newLimiter(maxConcurrentImports), probes: newLimiter(maxConcurrentWaiting), browses: newLimiter(maxConcurrentWaiting), moves: newLimiter(maxConcurrentWaiting),
-		commands: newLimiter(maxConcurrentCommands), searches: newLimiter(maxConcurrentWaiting),
+		commands: newLimiter(maxConcurrentCommands), searches: newLimiter(maxConcurrentWaiting), dryRuns: newLimiter(1),
 	}
 }
 

@@ -34,7 +34,7 @@ func TestEveryRouteRefusesTheTagsBelowItsRight(t *testing.T) {
 		for method := range route.methods {
 			need := managing
 			for _, listed := range neededRights {
-				if regexp.MustCompile("^(" + listed.requests + ")$").MatchString(method + " " + route.path) {
+				if regexp.MustCompile("^(" + listed.requests + ")$").MatchString(method + " " + strings.TrimPrefix(route.path, dryRunPrefix)) {
 					need = listed.need
 					break
 				}
@@ -62,6 +62,8 @@ func TestNoRequestReachesIntoAForeignVhost(t *testing.T) {
 		"GET queues/%2f", "GET queues/%2f/q2", "GET queues/%2f/q2/bindings", "GET queues/quorum/%2f/q2/status",
 		"GET queues/%2f/q2/messages", "GET queues/%2f/q2/offsets", "DELETE queues/%2f/missing", "DELETE queues/%2f/q2/contents",
 		"GET exchanges/%2f/amq.topic", "POST exchanges/%2f/amq.topic/route", "PUT queues/%2f/new", "PUT queues/%2f/q2/pause",
+		"DELETE dry-run/queues/%2f/q2", "DELETE dry-run/queues/%2f/q2/contents", "DELETE dry-run/exchanges/%2f/amq.topic",
+		"DELETE dry-run/bindings/%2f/e/amq.topic/q/q2/a.b", "DELETE dry-run/policies/%2f/p", "PUT dry-run/policies/%2f/p",
 		"GET bindings/%2f/e/amq.topic/q/q2", "GET bindings/%2f/e/amq.topic/q/q2/a.b", "DELETE bindings/%2f/e/amq.topic/q/q2/missing",
 		"GET policies/%2f", "DELETE policies/%2f/p", "GET parameters/shovel/%2f", "GET parameters/shovel/%2f/s", "DELETE parameters/shovel/%2f/s",
 		"GET links/%2f", "DELETE shovels/vhost/%2f/s/restart", "GET moves/%2f", "GET message-traces/%2f",

@@ -53,6 +53,7 @@ func (s *Server) routes(withLimits bool) []route {
 		}
 	}
 	routes = append(routes, s.backlogAPI.messageRoutes(withLimits)...)
+	routes = append(routes, s.dryRunAPI.dryRunRoutes(withLimits)...)
 	routes = append(routes, s.mqttAPI.mqttSearchRoutes()...)
 	// Backups are streamed, so their responses are not buffered.
 	routes = append(routes, s.backupAPI.backupRoutes()...)

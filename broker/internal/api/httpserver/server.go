@@ -114,6 +114,7 @@ func New(c Config) *Server {
 	s.asked = newRouter(func() []route {
 		return append(s.routes(false),
 			route{reportPath, administrating, onGet(s.summaryAPI.clientReport)},
+			route{excessPath, managing, onPost(s.dryRunAPI.tellExcess)},
 			route{headsPath, managing, onPost(s.queueAPI.tellHeads)})
 	})
 	c.Metrics.Attach(c.Source, c.Version)

@@ -43,13 +43,13 @@ type Source interface {
 	controlSource
 	declareSource
 	definitionSource
+	dryRunSource
 	exchangeSource
 	healthSource
 	messageSource
 	mqttSource
 	nodeSource
 	overrideSource
-	policySource
 	queueSource
 	streamClientSource
 	streamSource
@@ -71,6 +71,8 @@ type Messages interface {
 	DeleteMessages(ctx context.Context, user *login.Identity, queue apitypes.QueueName, tag string, ids []entry.MessageID) (uint64, error)
 	// MoveMessages moves one batch of the selected messages to other queues.
 	MoveMessages(context.Context, backlog.Move) (backlog.Moved, error)
+	// ForecastMove returns the dry run of a whole move.
+	ForecastMove(context.Context, backlog.Move) (apitypes.DryRun, error)
 	// StartMove starts a move that the cluster runs, and must be called on the queue's leader. If the
 	// same move exists under that name, StartMove returns the existing move.
 	StartMove(ctx context.Context, name, owner string, m backlog.Move) (apitypes.Move, error)

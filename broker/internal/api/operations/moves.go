@@ -35,6 +35,15 @@ func (b *Backlog) StartMove(ctx context.Context, name, owner string, m backlog.M
 	return links.StartMove(ctx, b.metadata, links.NewMove{Vhost: m.Vhost, Name: name, Owner: owner, QueueID: queue, Request: request})
 }
 
+// ForecastMove implements httpserver.Messages.
+func (b *Backlog) ForecastMove(ctx context.Context, m backlog.Move) (apitypes.DryRun, error) {
+	if err := b.checkMove(ctx, m); err != nil {
+		return apitypes.DryRun{}, err
+	}
+	found, err := b.store.Forecast(ctx, m)
+	return found, b.access.messagesError(err)
+}
+
 // Moves implements httpserver.Messages.
 func (b *Backlog) Moves(ctx context.Context, user *login.Identity, fresh bool) (moves []apitypes.Move, err error) {
 	if err = b.broker.Opened(); err == nil && fresh {

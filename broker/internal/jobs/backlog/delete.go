@@ -25,7 +25,7 @@ func (s *Store) Delete(ctx context.Context, q *topology.Queue, tag string, ids [
 	case g == nil:
 		return 0, ErrNotHere
 	case tag != s.currentTag(q):
-		return 0, apitypes.Refused("the ids are from another queue, or the queue has moved: list its messages again")
+		return 0, errOtherQueue
 	}
 	ctx, stop := context.WithTimeoutCause(ctx, confirmTime, errUndecided)
 	defer stop()

@@ -30,6 +30,7 @@ const (
 
 var (
 	errExclusive   = apitypes.Refused("an exclusive queue can be used only by its connection")
+	errOtherQueue  = apitypes.Refused("the ids are from another queue, or the queue has moved: list its messages again")
 	errUnconfirmed = errors.New("the target queues have not confirmed the messages yet: they are still in flight")
 )
 
@@ -40,6 +41,8 @@ type Move struct {
 	Selection
 	Until entry.MessageID   // the last message to move; 0 selects the queue's current last message
 	IDs   []entry.MessageID // in ascending order; if not empty, only these messages move
+	// QueueTag is "", or Part.QueueTag of the listing that the ids come from: see Store.Delete.
+	QueueTag string
 	// To is the target queue. If it is "", each message goes back to the queue that its newest x-death
 	// entry lists, with the exchange and routing key from that entry.
 	To string
@@ -121,6 +124,8 @@ func (s *Store) newJob(ctx context.Context, move Move) (*moveJob, error) {
 		return nil, NoQueue(move.Vhost, move.From)
 	case move.To != "" && j.to == nil:
 		return nil, NoQueue(move.Vhost, move.To)
+	case move.QueueTag != "" && move.QueueTag != s.currentTag(j.from):
+		return nil, errOtherQueue
 	case j.from.Exclusive || (j.to != nil && j.to.Exclusive):
 		return nil, errExclusive
 	case j.from.IsStream():

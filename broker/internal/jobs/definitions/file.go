@@ -25,6 +25,7 @@ type File struct {
 	Bindings         []Defined[topology.Binding]
 	// LeftOut lists the objects and settings that were removed from the file.
 	LeftOut []apitypes.LeftOut
+	apitypes.Reading
 }
 
 // Defined is an object to import, with its position in the file.

@@ -21,7 +21,7 @@ func (p *plan) checkOverrides(q *topology.Queue, at Position) error {
 	if q.Overrides() == nil {
 		return nil
 	}
-	if problem := topology.CheckOverrides(q, q.Overrides()); problem != "" {
+	if problem := topology.CheckOverrides(p.now, q, q.Overrides()); problem != "" {
 		return errors.New("overrides: " + problem)
 	}
 	switch problem := topology.CheckOverridesLevel(p.now); {

@@ -43,6 +43,7 @@ type plan struct {
 	made, kept        int
 	skipped, warnings []string
 	leftOut           []apitypes.LeftOut
+	reading           apitypes.Reading
 }
 
 // key is a vhost and a name in it.
@@ -52,7 +53,7 @@ type key struct{ vhost, name string }
 // object.
 func newPlan(now *topology.State, d *File, o Options, highestQuorum int) (*plan, error) {
 	p := &plan{now: now, options: o, highestQuorum: highestQuorum, defaults: topology.New(), vhosts: make(map[string]topology.Vhost), users: make(map[string]*users.User)}
-	p.leftOut = slices.Clone(d.LeftOut)
+	p.leftOut, p.reading = slices.Clone(d.LeftOut), d.Reading
 	p.named.queues, p.named.exchanges = make(map[key]*topology.Queue), make(map[key]*topology.Exchange)
 	for _, v := range now.Vhosts() {
 		p.vhosts[v.Name] = v
@@ -115,7 +116,7 @@ func (p *plan) skip(at Position, why string) {
 }
 
 func (p *plan) result() apitypes.Imported {
-	return apitypes.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings), LeftOut: p.leftOut}
+	return apitypes.Imported{Made: p.made, Kept: p.kept, Passed: notNil(p.skipped), Warnings: notNil(p.warnings), LeftOut: p.leftOut, Reading: p.reading}
 }
 
 func (p *plan) planVhosts(d *File) error {

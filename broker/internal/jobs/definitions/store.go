@@ -18,7 +18,9 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
@@ -63,12 +65,7 @@ type Options struct {
 // Import applies the definitions atomically. After an error other than apitypes.ErrInvalid or apitypes.ErrRefused,
 // the import may still take effect later.
 func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.Imported, err error) {
-	if err := s.Metadata.CatchUp(ctx); err != nil {
-		return done, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
-	}
-	var p *plan
-	o.queueType = s.DefaultQueueType
-	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.HighestQuorum()) })
+	p, err := s.plan(ctx, d, o)
 	if err != nil {
 		return done, err
 	}
@@ -89,6 +86,29 @@ func (s *Store) Import(ctx context.Context, d *File, o Options) (done apitypes.I
 	}
 	s.report(p)
 	return p.result(), s.Metadata.EnforceRoutes(ctx) // The plan leaves out the bindings that exist.
+}
+
+// Plan returns the result and the ops of an import by the given user, and changes nothing. The ops are only for a
+// topology.Rehearsal, because their queues have no groups.
+func (s *Store) Plan(ctx context.Context, d *File, by string) (apitypes.Imported, []byte, error) {
+	p, err := s.plan(ctx, d, Options{By: by})
+	if err != nil {
+		return apitypes.Imported{}, nil, err
+	}
+	for _, q := range p.queues {
+		q.ID = entry.QueueID(base.RandomID())
+	}
+	ops, err := p.ops()
+	return p.result(), ops, err
+}
+
+func (s *Store) plan(ctx context.Context, d *File, o Options) (p *plan, err error) {
+	if err := s.Metadata.CatchUp(ctx); err != nil {
+		return nil, fmt.Errorf("the topology has no leader that a majority follows: %w", err)
+	}
+	o.queueType = s.DefaultQueueType
+	s.Metadata.View(func(now *topology.State) { p, err = newPlan(now, d, o, s.HighestQuorum()) })
+	return p, err
 }
 
 // checkResults returns an error if a concurrent change made an op fail. It is not an error if a vhost

@@ -76,29 +76,6 @@ func DescribeLimits(s queue.Settings) string {
 	return cmp.Or(strings.Join(limits, " and "), "a limit that has just changed")
 }
 
-// TighterLimits returns the length and the size in bytes above which a queue drops its oldest messages
-// after a change. A limit that is not tighter than before is math.MaxUint64. If both are, ok is false.
-func TighterLimits(before, after *topology.Queue) (limits [2]uint64, ok bool) {
-	was, limits := dropLimits(before), dropLimits(after)
-	for i := range limits {
-		if limits[i] >= was[i] {
-			limits[i] = math.MaxUint64
-		}
-	}
-	return limits, min(limits[0], limits[1]) != math.MaxUint64
-}
-
-func dropLimits(q *topology.Queue) [2]uint64 {
-	s, limits := Settings(q), [2]uint64{math.MaxUint64, math.MaxUint64}
-	if s.LimitsLength && s.Overflow == queue.DropHead {
-		limits[0] = s.MaxLength
-	}
-	if s.LimitsBytes && s.Overflow == queue.DropHead {
-		limits[1] = s.MaxBytes
-	}
-	return limits
-}
-
 // lifetime converts milliseconds to a duration of at most a century. The cap is needed because a
 // policy may give any number, as in RabbitMQ.
 func lifetime(ms int64) time.Duration {

@@ -93,6 +93,15 @@ func (o *Operator) Last(ctx context.Context, q entry.QueueID) (last entry.Messag
 	return last, err
 }
 
+// StreamSurplus returns the number of messages that a stream would remove now, if it had these limits.
+func (o *Operator) StreamSurplus(ctx context.Context, q entry.QueueID, limits queue.StreamSettings) (n uint64, err error) {
+	err = o.readQueue(ctx, q, func() error {
+		n = o.replica.State.Streams().Surplus(q, limits, o.replica.Time())
+		return nil
+	})
+	return n, err
+}
+
 // Claim confirms leadership, and then reserves and returns the ready messages within the given
 // ranges. These messages are not delivered until Unclaim is called with the returned term. The
 // caller may settle them instead of calling Unclaim.
