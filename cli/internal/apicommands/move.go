@@ -16,6 +16,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // MoveCommand returns the command "move".
@@ -121,6 +122,8 @@ func awaitRelocation(c *cli.Context, move apitypes.Relocation) error {
 	hasBegun, err := repeatRelocation(&timed, move)
 	const hint = "run the command again to go on waiting"
 	switch {
+	case apitypes.KindOf(err) == amqp.KindShutdown:
+		return exit.Errorf(exit.Connect, hint, "if the move of queue %s has begun, the other brokers go on with it: %w", move.Queue, err)
 	case err == nil || !errors.Is(timed.Context.Err(), context.DeadlineExceeded):
 		return err
 	case hasBegun:

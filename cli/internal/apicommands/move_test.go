@@ -12,6 +12,7 @@ import (
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // copyingBroker fakes a broker that answers the first requests for a move with "copying".
@@ -19,6 +20,7 @@ type copyingBroker struct {
 	copying  int32 // how many requests get that answer
 	failure  string
 	holds    bool // later requests get no answer
+	stops    bool // later requests find the broker stopping
 	requests atomic.Int32
 }
 
@@ -38,6 +40,10 @@ func (b *copyingBroker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusAccepted)
 	case b.holds:
 		<-r.Context().Done()
+	case b.stops:
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_ = json.NewEncoder(w).Encode(apitypes.ErrorAnswer{Error: "not_done", Reason: "the broker stops", Kind: amqp.KindShutdown})
+		return
 	case b.failure != "":
 		w.WriteHeader(http.StatusConflict)
 		_ = json.NewEncoder(w).Encode(apitypes.ErrorAnswer{Error: "refused", Reason: b.failure})
@@ -87,4 +93,10 @@ func TestMoveQueueSaysWhyTheMoveWasGivenUp(t *testing.T) {
 	t.Parallel()
 	b := &copyingBroker{copying: 1, failure: "its messages arrive faster than they can be copied"}
 	clitest.Run(t, "", b.serve(t)...).Want(t, exit.Refused, b.failure)
+}
+
+func TestMoveQueueTakesAStoppingBrokerForALostConnection(t *testing.T) {
+	t.Parallel()
+	b := &copyingBroker{copying: 1, stops: true}
+	clitest.Run(t, "", b.serve(t)...).Want(t, exit.Connect, "the broker stops", "run the command again")
 }

@@ -128,6 +128,8 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 	}
 	moved, err := a.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
 	switch {
+	case err != nil && a.broker.Serving() != nil: // The broker has begun to stop.
+		return a.broker.Serving()
 	case errors.Is(err, grouping.ErrUnderWay):
 		return apitypes.ErrStillCopying
 	case err == nil && len(moved) == 0:
