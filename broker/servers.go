@@ -61,7 +61,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 	prefix, _ := protocolconf.ParsePathPrefix(b.config.HTTPPathPrefix) // Config.validate reports the error.
 	server := httpserver.New(httpserver.Config{
 		Source: source, Authenticator: source, Control: source, Jobs: jobs, Metrics: registry, Version: BuildVersion,
-		ClusterAdmin: source.Admin, Messages: source.Backlog, Offsets: source.Offsets, Clock: b.clock,
+		ClusterAdmin: source.Admin, Messages: source.Backlog, DryRuns: source.DryRuns, Offsets: source.Offsets, Clock: b.clock,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,

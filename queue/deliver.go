@@ -46,7 +46,7 @@ func (d *Dispatcher) DispatchPending(fn func(Delivery)) {
 func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 	// mayDeliver sets this flag again if the next message still lies above the high-water mark.
 	dq.awaitsReserve = false
-	for c := dq.nextConsumer(); c != nil && !dq.state.holdsBack(); c = dq.nextConsumer() {
+	for c := dq.nextConsumer(); c != nil && !dq.holdsBack(); c = dq.nextConsumer() {
 		id, r, found := d.remover.nextUnexpired(dq)
 		if found && dq.ordersByKey() {
 			// This may choose another consumer, because a key's messages go only to its holder.
@@ -77,7 +77,10 @@ func (d *Dispatcher) dispatch(dq *dispatchQueue, fn func(Delivery)) {
 }
 
 // holdsBack reports whether a move or an operator keeps the queue from delivering in this group.
-func (q *queueState) holdsBack() bool { return q.fence.sealed || q.departed || q.settings.Paused }
+func (dq *dispatchQueue) holdsBack() bool {
+	q := dq.state
+	return q.fence.sealed || q.departed || q.settings.Paused
+}
 
 // waitForChannel moves a consumer to the list of those that wait for room in their channel's prefetch.
 func (c *consumer) waitForChannel() {
@@ -162,7 +165,7 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 			return d.describe(dq, dq.levelOf(id), c, id, r), dq.ready(), true
 		}
 	}
-	if dq.state.holdsBack() {
+	if dq.holdsBack() {
 		return Delivery{}, 0, false
 	}
 	// The consumers may be waiting because the queue's next message lies above its high-water mark. This call can

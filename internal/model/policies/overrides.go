@@ -14,7 +14,7 @@ import (
 )
 
 // Overrides holds the settings that an operator has given to one queue. They win over its arguments and its policies.
-// The keys are those of policies, and Paused. The value false turns a setting off, as if nothing had set it.
+// It has the keys of policies, and Paused. The value false turns a setting off, as if nothing had set it.
 //
 // In a change of overrides, the value nil removes a key. A stored table is never modified.
 type Overrides amqp.Table

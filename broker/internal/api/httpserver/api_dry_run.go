@@ -18,7 +18,7 @@ import (
 // A dry run needs the same tag as the request, and access to the vhost. It shows no more than the lists of that vhost.
 type dryRunHandlers struct {
 	*local
-	source        dryRunSource
+	source        DryRuns
 	messages      Messages
 	peers         *peers
 	declareAPI    *declareHandlers
@@ -26,15 +26,15 @@ type dryRunHandlers struct {
 	overrideAPI   *overrideHandlers
 }
 
-type dryRunSource interface {
+// DryRuns tells what changes would do.
+type DryRuns interface {
 	// DryRun tells the losses and the results of the topology's ops. It calls examine for each broker that must look at
 	// messages. That function returns the result of the broker's Examine, or nil.
 	DryRun(ops []byte, examine func(leader string, list []backlog.Limits) []backlog.Excess) (apitypes.DryRun, []topology.OpResult, error)
 	// Examine calls backlog.Store.Examine, or returns nil.
 	Examine(context.Context, []backlog.Limits) []backlog.Excess
-	// PlanImport is like Import, but returns the ops instead of submitting them.
+	// PlanImport is like Source.Import, but returns the ops instead of submitting them.
 	PlanImport(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, []byte, error)
-	Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer, error)
 }
 
 const (
@@ -215,7 +215,7 @@ func (s *dryRunHandlers) purge(w http.ResponseWriter, r *http.Request, args []st
 	if !s.checkVhost(w, r, args[0]) {
 		return
 	}
-	q, _, err := s.source.Queue(args[0], args[1])
+	q, _, err := s.declareAPI.source.Queue(args[0], args[1])
 	if q.Type == "stream" {
 		err = apitypes.Invalid("a stream can't be purged")
 	}

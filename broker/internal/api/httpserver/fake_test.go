@@ -267,7 +267,7 @@ func newFake() *fakeSource {
 
 func newServer(f *fakeSource) *Server {
 	return New(Config{
-		Source: f, ClusterAdmin: f, Messages: f, Offsets: f,
+		Source: f, ClusterAdmin: f, Messages: f, DryRuns: f, Offsets: f,
 		Authenticator: guestOnly{f}, Jobs: f.jobs, Metrics: metrics.NewRegistry(), Version: "1.2.3",
 		Logger: slog.New(slog.DiscardHandler),
 	})

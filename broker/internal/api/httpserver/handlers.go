@@ -51,7 +51,7 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 		release: c.Version, exchangeAPI: h.exchangeAPI, parameterAPI: h.parameterAPI,
 	}
 	h.dryRunAPI = &dryRunHandlers{
-		local: l, source: c.Source, messages: c.Messages, peers: p,
+		local: l, source: c.DryRuns, messages: c.Messages, peers: p,
 		declareAPI: h.declareAPI, definitionAPI: h.definitionAPI, overrideAPI: h.overrideAPI,
 	}
 	h.linkAPI = &linkHandlers{local: l, peers: p, parameterAPI: h.parameterAPI}

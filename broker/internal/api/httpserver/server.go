@@ -28,6 +28,7 @@ type Config struct {
 	Control       Control            // required
 	ClusterAdmin  ClusterAdmin       // required
 	Messages      Messages           // required
+	DryRuns       DryRuns            // required
 	Offsets       Offsets            // required
 	Clock         *clustertime.Clock // may be nil
 	// Jobs is required. It is called only after Authenticator.Opened has returned nil.

@@ -43,7 +43,6 @@ type Source interface {
 	controlSource
 	declareSource
 	definitionSource
-	dryRunSource
 	exchangeSource
 	healthSource
 	messageSource

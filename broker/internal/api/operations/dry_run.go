@@ -14,20 +14,21 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
-// A dry run takes three steps:
+// DryRuns tells what a change would discard. A dry run takes three steps:
 //
 //  1. It applies the change's ops to a copy of the topology. The effects list the deleted and the changed queues.
 //  2. It asks for the counts of those queues. They decide the losses by a deletion or by max-length.
 //  3. For the other limits, each queue's leader examines the messages: see backlog.Store.Examine.
+type DryRuns struct{ source *Source }
 
-// DryRun implements httpserver.Source.
-func (s *Source) DryRun(ops []byte, examine func(leader string, list []backlog.Limits) []backlog.Excess) (apitypes.DryRun, []topology.OpResult, error) {
-	d := &dryRun{DryRun: apitypes.NewDryRun(), source: s}
-	if err := s.Serving(); err != nil {
+// DryRun implements httpserver.DryRuns.
+func (r *DryRuns) DryRun(ops []byte, examine func(leader string, list []backlog.Limits) []backlog.Excess) (apitypes.DryRun, []topology.OpResult, error) {
+	d := &dryRun{DryRun: apitypes.NewDryRun(), source: r.source}
+	if err := r.source.Serving(); err != nil {
 		return d.DryRun, nil, err
 	}
 	var before rights
-	after, fx, err := read(s, topology.NewRehearsal).Play(ops, func(state *topology.State) { before = rightsOf(state) })
+	after, fx, err := read(r.source, topology.NewRehearsal).Play(ops, func(state *topology.State) { before = rightsOf(state) })
 	if err != nil {
 		return d.DryRun, nil, err
 	}
@@ -47,20 +48,20 @@ func (s *Source) DryRun(ops []byte, examine func(leader string, list []backlog.L
 	return d.DryRun, fx.Results[0].Ops, nil
 }
 
-// Examine implements httpserver.Source.
-func (s *Source) Examine(ctx context.Context, list []backlog.Limits) []backlog.Excess {
-	if s.Serving() != nil {
+// Examine implements httpserver.DryRuns.
+func (r *DryRuns) Examine(ctx context.Context, list []backlog.Limits) []backlog.Excess {
+	if r.source.Serving() != nil {
 		return nil
 	}
-	return s.Messages.Examine(ctx, list)
+	return r.source.Messages.Examine(ctx, list)
 }
 
-// PlanImport implements httpserver.Source.
-func (s *Source) PlanImport(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, []byte, error) {
-	if err := s.Serving(); err != nil {
+// PlanImport implements httpserver.DryRuns.
+func (r *DryRuns) PlanImport(ctx context.Context, d *definitions.File, by string) (apitypes.Imported, []byte, error) {
+	if err := r.source.Serving(); err != nil {
 		return apitypes.Imported{}, nil, err
 	}
-	return s.Definitions.Plan(ctx, d, by)
+	return r.source.Definitions.Plan(ctx, d, by)
 }
 
 // dryRun collects the losses of one change.
@@ -174,7 +175,8 @@ func (d *dryRun) addChanged(c *changedQueue, after *topology.State) {
 	if c.atMostOnce && (q.WaitsFor == figures.LacksTargetRoom || q.WaitsFor == figures.LacksTarget) { // They count as unacked.
 		add(apitypes.Loss{Cause: apitypes.LossAtMostOnce, Messages: q.Unacked, Discarded: q.Unacked, Estimated: q.Consumers > 0})
 	}
-	if waiting := q.Ready + q.Delayed; c.expires > 0 && q.Consumers == 0 {
+	if c.expires > 0 && q.Consumers == 0 {
+		waiting := q.Ready + q.Delayed
 		add(apitypes.Loss{Cause: apitypes.LossExpires, Messages: waiting, Later: waiting, Expires: c.expires})
 	}
 }

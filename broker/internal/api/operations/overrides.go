@@ -21,10 +21,10 @@ func (s *Source) AwaitSettings(ctx context.Context, q *topology.Queue) error {
 }
 
 // settingsInForce returns the settings of a queue that have a value, or that an override turns off.
-func (s *Source) settingsInForce(q *topology.Queue) map[string]apitypes.Setting {
+func settingsInForce(q *topology.Queue, defaultDeliveryLimit int) map[string]apitypes.Setting {
 	defaults := map[string]any{}
-	if s.DefaultDeliveryLimit > 0 {
-		defaults["x-delivery-limit"] = s.DefaultDeliveryLimit
+	if defaultDeliveryLimit > 0 {
+		defaults["x-delivery-limit"] = defaultDeliveryLimit
 	}
 	inForce, applied := map[string]apitypes.Setting{}, q.Policies()
 	for _, a := range catalogue.All() {

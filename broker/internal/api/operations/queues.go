@@ -160,7 +160,7 @@ func (s *Source) Queue(vhost, name string) (apitypes.Queue, []apitypes.Consumer,
 		consumers = s.messaging.ConsumersOf(record.ID)
 	}
 	q := s.describe([]*topology.Queue{record})[0]
-	q.InForce = s.settingsInForce(record)
+	q.InForce = settingsInForce(record, s.DefaultDeliveryLimit)
 	return q, consumers, nil
 }
 

@@ -112,6 +112,7 @@ type Source struct {
 	// These parts serve their own subjects of the HTTP API.
 	Admin   *ClusterAdmin
 	Backlog *Backlog
+	DryRuns *DryRuns
 	Offsets *Offsets
 	MQTT    *MQTTSessions
 
@@ -142,6 +143,7 @@ func New(config Config) *Source {
 	s.access = &queueAccess{broker: s, life: config.Life}
 	s.Admin = &ClusterAdmin{broker: s, name: config.Name, life: config.Life, listeners: config.Listeners}
 	s.Backlog = &Backlog{broker: s, access: s.access}
+	s.DryRuns = &DryRuns{source: s}
 	s.Offsets = &Offsets{access: s.access}
 	s.MQTT = &MQTTSessions{name: config.Name}
 	return s
