@@ -166,7 +166,9 @@ func (b *Broker) serverSettings() transport.Settings {
 func (b *Broker) amqpConfig() amqp091server.Config {
 	return amqp091server.Config{
 		Ports: b.listeners.Ports(), ClientAddresses: b.cluster.Statuses.ClientAddresses,
-		ChannelMax: uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: max(b.config.Heartbeat, 0),
+		IsReplaceable: func() bool { return len(b.layout.BrokersOf(entry.Topology)) > 2 },
+		GivenUp:       func() []any { return b.cluster.Overview.GivenUp(b.config.UnackedGrace) },
+		ChannelMax:    uint16(b.config.ChannelMax), FrameMax: uint32(b.config.FrameMax), Heartbeat: max(b.config.Heartbeat, 0),
 	}
 }
 

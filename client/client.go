@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -12,7 +13,7 @@ import (
 // close before the program exits, or the unacked deliveries would count as failed.
 const closeGrace = 100 * time.Millisecond
 
-// Client connects producers and consumers to a cluster or a single broker. Create one with Dial. It
+// Client connects producers and consumers to a cluster or a single broker. Get one from Run or Dial. It
 // is safe for concurrent use.
 type Client struct {
 	config    Config
@@ -21,6 +22,10 @@ type Client struct {
 	watchers  watchers
 	counts    counters
 	consuming *link
+	// refused is set only by Run, whose connections open in the background. See link.refused.
+	refused func(error)
+	// removing counts the purges and deletions that a broker has yet to answer.
+	removing atomic.Int32
 
 	// running is cancelled when the client is closed. users counts the running consumers.
 	running context.Context
@@ -45,8 +50,23 @@ type Client struct {
 // vhost, Dial does not try the rest. After Dial succeeds, the client reconnects automatically until
 // Close.
 //
-// Each URL includes the user and password for its broker. Write a comma inside a URL as %2C.
+// Each URL includes the user and password for its broker. Write a comma inside a URL as %2C. A service
+// calls [Run] instead, which also waits for brokers that start later.
 func Dial(ctx context.Context, urls string, config Config) (*Client, error) {
+	c, err := newClient(urls, config)
+	if err != nil {
+		return nil, err
+	}
+	c.consuming = c.newLink(Consuming)
+	if err := c.consuming.open(ctx); err != nil {
+		c.cancel()
+		return nil, err
+	}
+	return c, nil
+}
+
+// newClient returns a client without connections.
+func newClient(urls string, config Config) (*Client, error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
 		return nil, err
@@ -57,27 +77,28 @@ func Dial(ctx context.Context, urls string, config Config) (*Client, error) {
 	}
 	c := &Client{config: config, endpoints: newEndpoints(given, config.InOrder), ended: make(chan struct{}), opening: make(chan struct{}, 1)}
 	c.mu.producers = make(map[*Producer]struct{})
-	if c.consuming, err = c.openLink(ctx, Consuming); err != nil {
-		return nil, err
-	}
 	c.running, c.cancel = context.WithCancel(context.Background())
 	return c, nil
 }
 
-func (c *Client) openLink(ctx context.Context, role Role) (*link, error) {
-	l := &link{
+func (c *Client) newLink(role Role) *link {
+	return &link{
 		role: role, config: &c.config, logger: c.config.Logger, endpoints: c.endpoints, counts: &c.counts,
-		notify: c.watchers.notify,
+		notify: c.watchers.notify, refused: c.refused,
 		prepare: func(ctx context.Context, s *session) error {
 			return restore(ctx, s, c.declared.all(role), c.config.DialTimeout, c.config.Logger)
 		},
+		mayLeave: func(ctx context.Context, next *session) bool { return c.mayLeave(ctx, role, next) },
 	}
-	return l, l.open(ctx)
 }
 
 // publishing returns the producers' connection, and opens it on first use.
 func (c *Client) publishing(ctx context.Context) (*link, error) {
 	c.mu.Lock()
+	if c.mu.publishing == nil && !c.mu.closed && c.refused != nil {
+		c.mu.publishing = c.newLink(Publishing)
+		c.mu.publishing.start(nil)
+	}
 	l, closed := c.mu.publishing, c.mu.closed
 	c.mu.Unlock()
 	if closed {
@@ -86,8 +107,8 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 	if l != nil {
 		return l, nil
 	}
-	fresh, err := c.openLink(ctx, Publishing)
-	if err != nil {
+	fresh := c.newLink(Publishing)
+	if err := fresh.open(ctx); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()

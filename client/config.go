@@ -46,7 +46,8 @@ type Config struct {
 	// nacked message is retried. Default 50 ms and 5 s.
 	MinBackoff, MaxBackoff time.Duration
 	// Heartbeat is the heartbeat interval. The client drops a connection on which it has received
-	// nothing for 1.5 intervals. Default 10 s.
+	// nothing for 1.5 intervals. Default 10 s. It leaves a frozen broker of a MirrorMQ cluster much sooner: see the
+	// package's section "Reconnects".
 	Heartbeat time.Duration
 	// Logger receives the client's events, such as a handler's errors. By default the client logs only
 	// to slog.Default() what would otherwise go unnoticed: a handler's panic, the error of a message's last

@@ -198,6 +198,15 @@ func (c *Client) call(ctx context.Context, fn func(*amqp091.Channel) error) erro
 	}
 }
 
+// callToRemove is like call, for a request that must not be carried out late: see Client.mayLeave.
+func (c *Client) callToRemove(ctx context.Context, fn func(*amqp091.Channel) error) error {
+	return c.call(ctx, func(ch *amqp091.Channel) error {
+		c.removing.Add(1)
+		defer c.removing.Add(-1)
+		return fn(ch)
+	})
+}
+
 var errNilDeclaration = invalid("a declaration is nil")
 
 // Declare creates the given queues, exchanges and bindings in order, unless they exist, and
@@ -263,7 +272,7 @@ func (c *Client) Delete(ctx context.Context, items ...Declaration) error {
 		c.declared.forget(item) // Forget it first, or a consumer would redeclare the deleted queue.
 	}
 	for len(items) > 0 {
-		err := c.call(ctx, func(ch *amqp091.Channel) error {
+		err := c.callToRemove(ctx, func(ch *amqp091.Channel) error {
 			for len(items) > 0 {
 				err := items[0].remove(ch)
 				missing := replyCode(err) == amqp091.NotFound
@@ -292,7 +301,7 @@ func (c *Client) Purge(ctx context.Context, queue string) (dropped int, err erro
 		return 0, err
 	}
 	var count int // Don't use the named result: the request may finish after Purge has returned.
-	err = c.call(ctx, func(ch *amqp091.Channel) error {
+	err = c.callToRemove(ctx, func(ch *amqp091.Channel) error {
 		n, err := ch.QueuePurge(queue, false)
 		count = n
 		return err

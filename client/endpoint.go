@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
@@ -63,6 +64,9 @@ type endpoints struct {
 	mu struct {
 		sync.Mutex
 		learned []endpoint
+		// frozen is the address of the broker that the cluster has last given up, and frozenAt the time.
+		frozen   string
+		frozenAt time.Time
 	}
 }
 
@@ -74,13 +78,41 @@ func newEndpoints(given []endpoint, inOrder bool) *endpoints {
 	return e
 }
 
+// avoidFor is how long a frozen broker comes last. An attempt to connect to it would take the whole DialTimeout.
+const avoidFor = time.Minute
+
+// avoid notes that a broker is frozen.
+func (e *endpoints) avoid(address string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.mu.frozen, e.mu.frozenAt = address, time.Now()
+}
+
+// witnesses returns the brokers to ask about a silent one. A question is a login, so it goes only to the user's own URLs.
+// If the silent address is the only one, it may be a load balancer's.
+func (e *endpoints) witnesses(silent string) []endpoint {
+	others := slices.DeleteFunc(slices.Clone(e.given), func(p endpoint) bool { return p.address == silent })
+	if len(others) == 0 {
+		return e.given
+	}
+	return others
+}
+
 // round returns all brokers in the order in which to try them. The broker whose connection was just
-// lost comes last.
+// lost comes last, and only a frozen one after it.
 func (e *endpoints) round(lost string) []endpoint {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	list := slices.Concat(e.given, e.mu.learned)
-	if i := slices.IndexFunc(list, func(p endpoint) bool { return p.address == lost }); i >= 0 {
+	list := withLast(slices.Concat(e.given, e.mu.learned), lost)
+	if time.Since(e.mu.frozenAt) < avoidFor {
+		list = withLast(list, e.mu.frozen)
+	}
+	return list
+}
+
+// withLast moves an address to the end of a list.
+func withLast(list []endpoint, address string) []endpoint {
+	if i := slices.IndexFunc(list, func(p endpoint) bool { return p.address == address }); i >= 0 {
 		last := list[i]
 		list = append(slices.Delete(list, i, i+1), last)
 	}

@@ -1,6 +1,9 @@
 package client
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // AwaitRevoked waits until the broker's basic.cancel has arrived for the delivery's subscription.
 func (d *Delivery) AwaitRevoked(ctx context.Context) {
@@ -37,3 +40,11 @@ func (c *Client) HideNamedReaders() {
 
 // DefaultPrefetch is the prefetch of a consumer that sets none.
 const DefaultPrefetch = defaultPrefetch
+
+// Silence returns for how long the consuming connection has received nothing.
+func (c *Client) Silence() time.Duration {
+	if s := c.consuming.now(); s != nil {
+		return s.pipe.silence()
+	}
+	return 0
+}

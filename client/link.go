@@ -23,6 +23,10 @@ type link struct {
 	endpoints *endpoints
 	// prepare repeats the client's declarations on a new connection, which is then ready for use.
 	prepare func(context.Context, *session) error
+	// mayLeave reports whether a silent connection may be replaced by the given one.
+	mayLeave func(context.Context, *session) bool
+	// refused gets the error of brokers that keep refusing the login, if the link makes its first connection itself.
+	refused func(error)
 	notify  func(Status)
 	counts  *counters
 
@@ -41,16 +45,22 @@ type link struct {
 // open makes the first connection, trying each broker once. The link then reconnects as needed
 // until it is closed.
 func (l *link) open(ctx context.Context) error {
-	l.mu.changed = make(chan struct{})
 	first, err := l.round(ctx, "")
-	if err != nil {
-		return err
+	if err == nil {
+		l.start(first)
 	}
-	l.set(first)
+	return err
+}
+
+// start makes the link keep a connection until it is closed. If the first connection is nil, the link makes it.
+func (l *link) start(first *session) {
+	l.mu.current, l.mu.changed = first, make(chan struct{})
+	if first == nil {
+		l.noteOutage("", nil)
+	}
 	running, cancel := context.WithCancel(context.Background())
 	l.stop, l.stopped = cancel, make(chan struct{})
 	go l.run(running, first)
-	return nil
 }
 
 // close ends the connection and the link, and waits for both.
@@ -123,37 +133,77 @@ func (l *link) set(s *session) {
 // stableAfter is how long a connection must last to reset the reconnect backoff.
 const stableAfter = 5 * time.Second
 
-// run watches the current connection and replaces it until ctx ends.
+// run watches the current connection and replaces it until ctx ends. The given connection may be nil.
 func (l *link) run(ctx context.Context, s *session) {
 	defer close(l.stopped)
 	defer l.end()
 	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
+	lost := ""
 	for shortLived := 0; ; {
+		if s == nil {
+			var err error
+			if s, err = l.reconnect(ctx, lost); err != nil {
+				return
+			}
+			l.set(s)
+		}
 		begun := time.Now()
-		left := l.stay(ctx, s)
-		if ctx.Err() != nil {
+		next, left := l.stay(ctx, s)
+		if next == nil && ctx.Err() != nil {
 			s.close()
 			return
 		}
 		reason := cmp.Or(left, s.err)
+		lost, s = s.from.address, next
 		l.set(nil)
 		l.counts.reconnects.Add(1)
-		l.logger.Warn("connection lost", "role", l.role, "broker", s.from.address, "reason", reason)
-		l.noteOutage(s.from.address, reason)
-		if time.Since(begun) > stableAfter {
+		l.logger.Warn("connection lost", "role", l.role, "broker", lost, "reason", reason)
+		l.noteOutage(lost, reason)
+		switch {
+		case next != nil:
+			l.noteConnected(next)
+			l.set(next)
+		case time.Since(begun) > stableAfter:
 			shortLived = 0
 			pauses.reset()
-		} else if shortLived++; shortLived > 1 {
-			// Back off from a broker that accepts connections and then drops them.
-			if sleep(ctx, pauses.pause()) != nil {
+		default: // Back off from a broker that accepts connections and then drops them.
+			shortLived++
+			if shortLived > 1 && sleep(ctx, pauses.pause()) != nil {
 				return
 			}
 		}
-		var err error
-		if s, err = l.reconnect(ctx, s.from.address); err != nil {
-			return
+	}
+}
+
+// stay returns when the connection is gone, or ctx has ended. It ends the connection itself, and says why, if the broker
+// is partitioned (partition.go) or frozen (silence.go). In the latter case it also returns the next connection.
+func (l *link) stay(ctx context.Context, s *session) (next *session, why error) {
+	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
+	maybeSilent := time.NewTimer(silentAfter)
+	defer maybeSilent.Stop()
+	if s.text(brokerProperty) == "" {
+		maybeSilent.Stop() // Only the heartbeat decides.
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, nil
+		case <-s.done:
+			return nil, nil
+		case <-maybeSilent.C:
+			if next := l.findSuccessor(ctx, s); next != nil {
+				l.endpoints.avoid(s.from.address)
+				s.drop()
+				return next, errGivenUp
+			}
+			maybeSilent.Reset(silentAfter - s.pipe.silence())
+		case <-s.warned:
+			if s.isPartitioned() && l.findsReady(ctx, s) && s.isPartitioned() { // The search may take long.
+				s.drop() // An orderly close would wait for the other brokers.
+				return nil, errPartitioned
+			}
+			_ = s.pause(ctx, pauses.pause()) // The loop checks ctx.
 		}
-		l.set(s)
 	}
 }
 
@@ -166,17 +216,28 @@ func (l *link) end() {
 	l.mu.changed = make(chan struct{})
 }
 
+// finalRefusals is the number of rounds in a row after which a refused login counts as final. A single refusal may
+// come from a dying broker.
+const finalRefusals = 3
+
 // reconnect tries the brokers in rounds until one accepts the connection. It returns an error only
-// when ctx has ended.
+// when ctx has ended. The lost broker's address is "" before the first connection.
 func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
-	for {
+	for refusals := 0; ; {
 		s, err := l.round(ctx, lost)
 		if err == nil {
 			return s, nil
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
+		}
+		refusals++
+		if !isRefusedLogin(err) {
+			refusals = 0
+		}
+		if refusals == finalRefusals && lost == "" {
+			l.refused(err)
 		}
 		pause := pauses.pause()
 		l.logger.Warn("no broker accepts the connection", "role", l.role, "pause", pause, "reason", err)
@@ -185,6 +246,12 @@ func (l *link) reconnect(ctx context.Context, lost string) (*session, error) {
 			return nil, err
 		}
 	}
+}
+
+// isRefusedLogin reports whether an attempt to connect would need other credentials, or another vhost.
+func isRefusedLogin(err error) bool {
+	isClosed := errors.Is(err, amqp091.ErrCredentials) || errors.Is(err, amqp091.ErrVhost) || errors.Is(err, amqp091.ErrSASL)
+	return isClosed || (isRefusal(err) && KindOf(err) != KindLimitReached)
 }
 
 // round tries each broker once. It stops if a broker refuses the login or the vhost, since all other
@@ -218,18 +285,10 @@ func (l *link) round(ctx context.Context, lost string) (*session, error) {
 
 // attempt connects to one broker. If needsMajority is set, it returns errPartitioned for a broker without one.
 func (l *link) attempt(ctx context.Context, to endpoint, needsMajority bool) (*session, error) {
-	s, err := openSession(ctx, l.config, to, l.role, func(state State, reason error) {
-		if state == Blocked {
-			l.logger.Warn("the broker blocks publishers", "role", l.role, "broker", to.address, "reason", reason)
-		} else {
-			l.logger.Info("the broker takes messages again", "role", l.role, "broker", to.address)
-		}
-		l.notify(newStatus(l.role, state, to.address, reason))
-	})
+	s, err := l.connect(ctx, to)
 	if err != nil {
 		return nil, err
 	}
-	l.endpoints.learn(to, clusterNodes(s.conn.Properties))
 	if needsMajority && s.beganPartitioned() {
 		s.close()
 		return nil, errPartitioned
@@ -238,9 +297,29 @@ func (l *link) attempt(ctx context.Context, to endpoint, needsMajority bool) (*s
 		s.close()
 		return nil, fmt.Errorf("client: prepare the connection to %s: %w", to.address, err)
 	}
-	l.logger.Info("connected", "role", l.role, "broker", to.address)
-	l.notify(newStatus(l.role, Connected, to.address, nil))
+	l.noteConnected(s)
 	return s, nil
+}
+
+// connect opens a connection, which has yet to be prepared.
+func (l *link) connect(ctx context.Context, to endpoint) (*session, error) {
+	s, err := openSession(ctx, l.config, to, l.role, func(state State, reason error) {
+		if state == Blocked {
+			l.logger.Warn("the broker blocks publishers", "role", l.role, "broker", to.address, "reason", reason)
+		} else {
+			l.logger.Info("the broker takes messages again", "role", l.role, "broker", to.address)
+		}
+		l.notify(newStatus(l.role, state, to.address, reason))
+	})
+	if err == nil {
+		l.endpoints.learn(to, clusterNodes(s.conn.Properties))
+	}
+	return s, err
+}
+
+func (l *link) noteConnected(s *session) {
+	l.logger.Info("connected", "role", l.role, "broker", s.from.address)
+	l.notify(newStatus(l.role, Connected, s.from.address, nil))
 }
 
 // clusterNodes returns the client URLs of a cluster's brokers, which MirrorMQ advertises in its

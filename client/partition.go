@@ -41,27 +41,6 @@ func (s *session) isPartitioned() bool {
 	return at != nil && time.Since(*at) < warningLife
 }
 
-// stay returns when the connection is gone, or ctx has ended. It ends the connection to a partitioned broker if
-// another broker is ready, and then returns errPartitioned.
-func (l *link) stay(ctx context.Context, s *session) error {
-	pauses := backoff{least: l.config.MinBackoff, most: l.config.MaxBackoff}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-s.done:
-			return nil
-		case <-s.warned:
-		}
-		if s.isPartitioned() && l.findsReady(ctx, s) && s.isPartitioned() { // The search may take long.
-			_ = s.pipe.Close() // An orderly close would wait for the other brokers.
-			<-s.done
-			return errPartitioned
-		}
-		_ = s.pause(ctx, pauses.pause()) // The loop checks ctx.
-	}
-}
-
 // findsReady reports whether a broker with a majority accepts a connection. It tries the present address last,
 // because that may be a load balancer's.
 func (l *link) findsReady(ctx context.Context, present *session) bool {

@@ -3,6 +3,8 @@ package client
 import (
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // pipeSize is the maximum number of bytes that a pipe buffers.
@@ -11,14 +13,32 @@ const pipeSize = 32 << 10
 // pipe buffers writes to the socket of a publishing connection. amqp091-go writes at least once per
 // message, and that system call is the main cost of a small message. So a sender that has more to
 // write calls pipe.hold. While the pipe is held, it collects up to pipeSize bytes for a single write.
+// On every connection, the pipe also notes when the broker was last heard.
 type pipe struct {
 	net.Conn
+	heard atomic.Int64 // the time of the last read, since programStart
 
 	mu struct {
 		sync.Mutex
 		holders int
 		kept    []byte
 	}
+}
+
+// programStart turns the monotonic clock into a number.
+var programStart = time.Now()
+
+func (p *pipe) Read(b []byte) (int, error) {
+	n, err := p.Conn.Read(b)
+	if n > 0 {
+		p.heard.Store(int64(time.Since(programStart)))
+	}
+	return n, err
+}
+
+// silence returns for how long no byte has arrived.
+func (p *pipe) silence() time.Duration {
+	return time.Since(programStart) - time.Duration(p.heard.Load())
 }
 
 // Write writes b to the socket, or buffers it while the pipe is held. If a flush fails, the pipe

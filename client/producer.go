@@ -118,7 +118,7 @@ type Producer struct {
 }
 
 // NewProducer creates a producer. The first call on a client opens the publishing connection; ctx
-// bounds the wait for that connection.
+// bounds the wait for that connection. Under [Run], NewProducer doesn't wait.
 func (c *Client) NewProducer(ctx context.Context, config ProducerConfig) (*Producer, error) {
 	return c.newProducer(ctx, config, c.config.Observer)
 }

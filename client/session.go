@@ -101,6 +101,7 @@ func dial(ctx context.Context, c *Config, to endpoint, role Role) (_ *amqp091.Co
 	config.Properties["product"] = "MirrorMQ Go SDK"
 	config.Properties[hearsPartitionProperty] = true
 	config.Properties[hearsQuorumProperty] = true
+	config.Properties[pulseProperty] = true
 	config.Properties[releaseOnCloseProperty] = true
 	config.Properties[duplicatesProperty] = true
 	config.Properties.SetClientConnectionName(c.Name + " (" + string(role) + ")")
@@ -221,5 +222,11 @@ func (s *session) blockedFor() string {
 // close ends the connection, and waits until it is gone.
 func (s *session) close() {
 	_ = s.conn.CloseDeadline(time.Now().Add(closeTimeout)) // The error no longer matters.
+	<-s.done
+}
+
+// drop is like close, but asks the broker nothing.
+func (s *session) drop() {
+	_ = s.pipe.Close() // The error no longer matters.
 	<-s.done
 }

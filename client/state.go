@@ -44,7 +44,7 @@ const (
 	Publishing Role = "publishing"
 )
 
-// Status describes a state change of one of a client's connections.
+// Status describes the state of one of a client's connections.
 type Status struct {
 	Role  Role
 	State State
@@ -75,6 +75,7 @@ type watchers struct {
 	mu struct {
 		sync.Mutex
 		list   []chan Status
+		latest map[Role]Status
 		closed bool
 	}
 }
@@ -97,6 +98,10 @@ func (w *watchers) watch() <-chan Status {
 func (w *watchers) notify(s Status) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.mu.latest == nil {
+		w.mu.latest = map[Role]Status{}
+	}
+	w.mu.latest[s.Role] = s
 	for _, c := range w.mu.list {
 		for {
 			select {
@@ -111,6 +116,18 @@ func (w *watchers) notify(s Status) {
 			break
 		}
 	}
+}
+
+// worst returns the latest status of the connection that is worse off.
+func (w *watchers) worst() Status {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	consuming := w.mu.latest[Consuming]
+	publishing, exists := w.mu.latest[Publishing]
+	if exists && consuming.State != Connecting && publishing.State != Connected {
+		return publishing
+	}
+	return consuming
 }
 
 func (w *watchers) close() {

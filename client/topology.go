@@ -172,6 +172,12 @@ func (q Queue) declare(ch *amqp091.Channel) error {
 	return err
 }
 
+// check returns an error unless the queue exists, and the connection may use it.
+func (q Queue) check(ch *amqp091.Channel) error {
+	_, err := ch.QueueDeclarePassive(q.Name, false, false, false, false, nil)
+	return err
+}
+
 func (q Queue) remove(ch *amqp091.Channel) error {
 	_, err := ch.QueueDelete(q.Name, false, false, false)
 	return err

@@ -92,3 +92,16 @@ func (o *Overview) ReachedOnlyByOthers() (names []string) {
 	}
 	return names
 }
+
+// GivenUp returns the names of the brokers that no living broker reaches, and that have been down for the given time. Unless
+// this broker lacks a majority, the unacked messages of their clients have gone to others by then.
+func (o *Overview) GivenUp(grace time.Duration) (names []any) {
+	for _, name := range o.layout.Names() {
+		p := o.peers.get(name)
+		isDown := name != o.layout.Self() && p.state != peerTrusted && !p.since.IsZero()
+		if isDown && time.Since(p.since) >= grace && o.routes.isLostToAll(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}

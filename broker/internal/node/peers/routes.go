@@ -319,6 +319,16 @@ func (r *Routes) Lives(name string) bool {
 	return r.isReported(brokenRoute{by: name, missed: r.layout.Self()}) || r.peers.Trusted(name) || r.lanes.Backbone().IsSwitching(name)
 }
 
+// isLostToAll reports whether no living broker has a sign of life from the named one.
+func (r *Routes) isLostToAll(name string) bool {
+	if r.Lives(name) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.missedByAll(name)
+}
+
 // Switching returns the brokers that may have clients, and whose routes to this broker are switching to encryption.
 func (r *Routes) Switching() (names []string) {
 	for _, name := range r.layout.Names() {

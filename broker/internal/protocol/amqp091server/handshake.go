@@ -45,6 +45,7 @@ type session struct {
 	can             capabilities
 	ignoresCancels  bool
 	hearsDuplicates bool // see duplicatesProperty
+	getsPulse       bool
 }
 
 // capabilities lists the optional parts of the protocol that a client understands.
@@ -70,6 +71,17 @@ const clusterNodesKey = "cluster_nodes"
 
 // partitionKey is the server property of a broker without a majority. The Go SDK prefers other brokers.
 const partitionKey = "mirrormq_cut_off"
+
+// With these properties the Go SDK leaves a frozen broker before its heartbeat ends. It has its own copies of the names.
+const (
+	// pulseKey is true in the properties of a client that wants a heartbeat every second.
+	pulseKey = "mirrormq_wants_pulse"
+	// brokerKey has this broker's name, and givenUpKey the names of the brokers that the cluster has given up.
+	brokerKey  = "mirrormq_broker"
+	givenUpKey = "mirrormq_given_up"
+	// pulseInterval is such a client's longest heartbeat interval. The broker sends two heartbeats in each.
+	pulseInterval = 2 * time.Second
+)
 
 // CompatibleVersion is the RabbitMQ version whose behaviour clients can expect.
 const CompatibleVersion = "3.13.7"
@@ -124,6 +136,11 @@ func (s *Server) propertiesFor(client net.Addr) amqp.Table {
 	properties["capabilities"] = capabilities
 	if s.Service.LacksMajority() {
 		properties[partitionKey] = true
+	} else if names := s.config.GivenUp(); len(names) > 0 {
+		properties[givenUpKey] = names
+	}
+	if s.config.IsReplaceable() {
+		properties[brokerKey] = s.config.Broker
 	}
 	if nodes := s.config.ClientAddresses(client); len(nodes) > 0 {
 		properties[clusterNodesKey] = nodes
@@ -262,6 +279,7 @@ func (c *connection) authenticate(ctx context.Context, client *messaging.Client)
 	s.mechanism, s.can = ok.Mechanism, clientCapabilities(ok.ClientProperties)
 	s.ignoresCancels = ignoresCancels(ok.ClientProperties, s.can)
 	s.hearsDuplicates = ok.ClientProperties[duplicatesProperty] == true
+	s.getsPulse = ok.ClientProperties[pulseKey] == true && start.ServerProperties[brokerKey] != nil
 	// The Rust client lapin writes nothing between connection.blocked and connection.unblocked, and RabbitMQ
 	// tolerates that. Only the product name distinguishes lapin from a client that hangs.
 	c.heartbeat.PausesWhileBlocked = ok.ClientProperties["product"] == "lapin"
@@ -317,6 +335,9 @@ func (c *connection) tune(client *messaging.Client) error {
 	}
 	client.Heartbeat = time.Duration(ok.Heartbeat) * time.Second
 	c.heartbeat.Out, c.heartbeat.In = client.Heartbeat, client.Heartbeat
+	if c.session.getsPulse {
+		c.heartbeat.Out = min(cmp.Or(client.Heartbeat, pulseInterval), pulseInterval)
+	}
 	c.reader.SetMaxFrame(c.session.frameMax)
 	return nil
 }

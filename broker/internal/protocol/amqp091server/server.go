@@ -24,6 +24,10 @@ type Config struct {
 	// ClientAddresses returns the URLs at which the given client can reach the cluster's brokers. It
 	// returns no URLs for a standalone broker, and must not block.
 	ClientAddresses func(client net.Addr) []any
+	// IsReplaceable reports whether the other brokers can go on without this one. GivenUp returns the names of those
+	// without which the cluster goes on now. Neither may block. Default: a standalone broker's answers.
+	IsReplaceable func() bool
+	GivenUp       func() []any
 	// AMQP10 serves a client whose input begins with a protocol header of AMQP 1.0. It takes the socket over,
 	// and may be nil.
 	AMQP10 func(context.Context, *transport.Socket)
@@ -42,6 +46,9 @@ func New(sockets *transport.Server, config Config) *Server {
 	config.HandshakeTimeout = cmp.Or(config.HandshakeTimeout, transport.LoginTimeout)
 	if config.Mechanisms == nil {
 		config.Mechanisms = passwordMechanisms
+	}
+	if config.IsReplaceable == nil {
+		config.IsReplaceable, config.GivenUp = func() bool { return false }, func() []any { return nil }
 	}
 	return &Server{Server: sockets, config: config, properties: serverProperties(config)}
 }
