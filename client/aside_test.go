@@ -135,7 +135,11 @@ func TestAnUndecodableMessageDiesOnlyIfItsDeadLetterHasARoute(t *testing.T) {
 		{"a header", client.DeadLetter{Exchange: "amq.headers"}, client.Headers{"kind": "order"}, true},
 		{"large headers", client.DeadLetter{RoutingKey: "dead"}, client.Headers{"large": strings.Repeat("x", 129_500)}, true},
 	} {
-		declare(t, c, client.Queue{Name: row.queue, DeadLetter: &row.to})
+		arguments := client.Headers{"x-dead-letter-exchange": row.to.Exchange} // With the field DeadLetter, Declare would check the target.
+		if row.to.RoutingKey != "" {
+			arguments["x-dead-letter-routing-key"] = row.to.RoutingKey
+		}
+		declare(t, c, client.Queue{Name: row.queue, Arguments: arguments})
 		testsupport.Must(t, p.Publish(deadline(t), client.Message{RoutingKey: row.queue, Headers: row.headers, Body: []byte(row.queue)}))
 		testsupport.Must(t, c.Consume(deadline(t), row.queue, client.ConsumerConfig{UntilEmpty: true}, numbers(nil)))
 		endPauses(t, server, row.queue)

@@ -50,8 +50,8 @@ type Client struct {
 // vhost, Dial does not try the rest. After Dial succeeds, the client reconnects automatically until
 // Close.
 //
-// Each URL includes the user and password for its broker. Write a comma inside a URL as %2C. A service
-// calls [Run] instead, which also waits for brokers that start later.
+// Each URL includes the user and password for its broker. Write a comma inside a URL as %2C. HOST:PORT
+// stands for a URL with the user guest. A service calls [Run] instead, which also waits for brokers that start later.
 func Dial(ctx context.Context, urls string, config Config) (*Client, error) {
 	c, err := newClient(urls, config)
 	if err != nil {

@@ -51,7 +51,7 @@ type Config struct {
 	Heartbeat time.Duration
 	// Logger receives the client's events, such as a handler's errors. By default the client logs only
 	// to slog.Default() what would otherwise go unnoticed: a handler's panic, the error of a message's last
-	// attempt, and the errors of a handler that it will call forever.
+	// attempt, and all errors of a handler that has neither RetryPauses nor ThenDeadLetter.
 	Logger *slog.Logger
 	// Observer is called for each publish and delivery, for traces and metrics. By default there is
 	// no observer, and so no overhead.

@@ -38,20 +38,18 @@ type ConsumerConfig struct {
 	// Prefetch is how many unsettled deliveries the consumer may hold. Default: twice the
 	// concurrency, at least 64. A negative value means no limit.
 	Prefetch int
-	// Retry controls how a handler is retried after an error.
-	Retry Retry
-	// OnFailure decides how a delivery is settled when its last attempt fails. By default the
-	// message is requeued, so a handler that always fails is called forever.
-	OnFailure OnFailure
-	// RetryPauses lists the pause before each retry, such as 1 s, 10 s and 1 min; each is at most 47 days.
-	// It takes the place of Retry. The message waits in the broker, so the consumer handles
-	// other messages meanwhile, and the order is lost. If the last retry fails too, the message is
-	// dead-lettered with the headers ErrorHeader and AttemptsHeader. If no queue would get the dead
-	// letter, the message is set aside (see Handler). It is dropped instead with ThenDeadLetter.
+	// RetryPauses is the way to retry. It lists the pause before each retry, such as 1 s, 10 s and 1 min; each is at
+	// most 47 days. The message waits in the broker, so the consumer handles other messages meanwhile, and the order
+	// is lost. If the last retry fails too, the message is dead-lettered with the headers ErrorHeader and
+	// AttemptsHeader. If no queue would get the dead letter, the message is set aside (see Handler).
 	//
 	// A retry is a copy of the message, without its TTL, UserID and x-death history. The consumer declares
 	// the exchange mirrormq.retry.QUEUE for the copies. All consumers of the queue should set RetryPauses.
 	RetryPauses []time.Duration
+	// Retry takes the place of RetryPauses if later messages must wait for a failed one.
+	Retry Retry
+	// OnFailure changes what follows the last attempt. Default: see Handler.
+	OnFailure OnFailure
 	// Drain is how long running handlers may continue after the consumer stops. After that time, their
 	// contexts are cancelled, and their errors count as no attempt. Default 30 s.
 	Drain time.Duration
@@ -88,9 +86,9 @@ type ConsumerConfig struct {
 type OnFailure int
 
 const (
-	// ThenRequeue requeues the message at its original position, so that it is delivered again.
-	// See Delivery.Fail.
-	ThenRequeue OnFailure = iota
+	// ThenRequeue requeues the message at its original position, however often it fails. It has no effect with
+	// RetryPauses. See Delivery.Fail.
+	ThenRequeue OnFailure = iota + 1
 	// ThenDeadLetter rejects the message. It is dead-lettered with the headers ErrorHeader and
 	// AttemptsHeader, or dropped if the queue has no dead-letter exchange.
 	ThenDeadLetter
@@ -108,6 +106,7 @@ type Retry struct {
 
 func (c ConsumerConfig) withDefaults() ConsumerConfig {
 	setDefault(&c.Name, "c")
+	c.Arguments = encodable(c.Arguments)
 	setDefault(&c.Concurrency, 1)
 	setDefault(&c.Prefetch, max(defaultPrefetch, 2*c.Concurrency))
 	if len(c.RetryPauses) > 0 {
@@ -166,6 +165,7 @@ type consumer struct {
 	held    chan *Delivery
 	// unusable counts the messages that no retry can help, for the log.
 	unusable repeats
+	patience patience
 	// reader is nil unless the consumer serves Client.Read.
 	reader *reader
 }
@@ -410,6 +410,13 @@ func (k *consumer) attach(ctx context.Context) (*subscription, error) {
 			mine := k.client.declared.of(k.queue)
 			if k.current == nil || time.Since(refused) > refusedFor || (replyCode(err) == amqp091.NotFound && len(mine) == 0) {
 				return nil, err
+			}
+			if KindOf(err) == KindNoQueue {
+				if !k.client.declared.queue(k.queue).mayBeLost() { // Somebody has deleted it, and a reconnect must not undo that.
+					k.client.declared.forget(Queue{Name: k.queue})
+					return nil, err
+				}
+				k.loudLogger().Warn("the queue was lost or deleted: declaring it again, without its messages")
 			}
 			// Redeclare the queue, because the broker may have deleted it when the old connection ended.
 			if err := restore(ctx, conn, mine, k.client.config.DialTimeout, k.logger); err != nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -95,10 +96,22 @@ func (d *declared) of(queue string) []Declaration {
 
 // deadLetters reports whether a queue was declared with a dead-letter exchange.
 func (d *declared) deadLetters(queue string) bool {
-	return slices.ContainsFunc(d.of(queue), func(item Declaration) bool {
-		q, _ := item.(Queue)
-		return q.arguments()["x-dead-letter-exchange"] != nil
-	})
+	return d.queue(queue).arguments()["x-dead-letter-exchange"] != nil
+}
+
+// limitsDeliveries reports whether a queue was declared with a delivery limit.
+func (d *declared) limitsDeliveries(queue string) bool {
+	return d.queue(queue).arguments()["x-delivery-limit"] != nil
+}
+
+// queue returns a queue's declaration, or the zero value.
+func (d *declared) queue(name string) (q Queue) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if i := d.index(Queue{Name: name}.id()); i >= 0 {
+		q, _ = d.mu.list[i].(Queue)
+	}
+	return q
 }
 
 // lockedFor is how long, after a reconnect, the client keeps trying to declare a queue that another
@@ -211,7 +224,8 @@ var errNilDeclaration = invalid("a declaration is nil")
 
 // Declare creates the given queues, exchanges and bindings in order, unless they exist, and
 // declares them again after each reconnect. It returns a *BrokerError if an item exists with
-// different properties (406) or access is refused (403).
+// different properties (406) or access is refused (403). If a queue's DeadLetter names a queue or an
+// exchange that neither exists nor is among the items, it creates nothing, and returns 404.
 func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	if slices.Contains(items, nil) {
 		return errNilDeclaration
@@ -220,6 +234,9 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 		if err := item.validate(); err != nil {
 			return err
 		}
+	}
+	if err := c.checkDeadLetters(ctx, items); err != nil {
+		return err
 	}
 	err := c.call(ctx, func(ch *amqp091.Channel) error {
 		for _, item := range items {
@@ -235,6 +252,34 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	for _, item := range items {
 		c.declared.remember(item)
 		c.warnOf(item)
+	}
+	return nil
+}
+
+// checkDeadLetters returns an error if a queue's dead letters would be dropped, because their target is missing. That
+// costs three round trips for each target that is not among the items.
+func (c *Client) checkDeadLetters(ctx context.Context, items []Declaration) error {
+	known := map[declarationID]bool{Queue{}.id(): true} // Without a name, each message's own key decides.
+	for _, item := range items {
+		known[item.id()] = true
+	}
+	for _, item := range items {
+		q, _ := item.(Queue)
+		if q.DeadLetter == nil {
+			continue
+		}
+		target, check := q.DeadLetter.target()
+		if known[target] || len(target.name) > maxShort { // The broker refuses such a name.
+			continue
+		}
+		known[target] = true
+		err := c.call(ctx, check)
+		if kind := KindOf(err); kind == KindNoQueue || kind == KindNoExchange {
+			return fmt.Errorf("client: the queue %q would drop its dead letters: declare the %s %q too: %w", q.Name, target.kind, target.name, err)
+		}
+		if err != nil && !isRefusal(err) { // The user may lack the right to look.
+			return err
+		}
 	}
 	return nil
 }

@@ -1,19 +1,32 @@
 // Package client is the Go SDK of MirrorMQ. Its producers and consumers survive broker failures. It
 // speaks AMQP 0-9-1 through rabbitmq/amqp091-go, so it works against RabbitMQ too.
 //
-//	c, err := client.Dial(ctx, "amqp://b1,amqp://b2,amqp://b3", client.Config{Logger: slog.Default()})
-//	defer c.Close(context.Background())
-//	err = c.Declare(ctx, client.Queue{Name: "orders", AckQuorum: "majority"})
+// A service needs one context, which may end at SIGTERM. It may start before its brokers:
 //
-//	p, err := c.NewProducer(ctx, client.ProducerConfig{})
-//	err = p.Publish(ctx, client.Message{RoutingKey: "orders", Body: body})
+//	err := client.Run(ctx, "amqp://b1,amqp://b2,amqp://b3", client.Config{}, func(ctx context.Context, c *client.Client) error {
+//		http.HandleFunc("/readyz", c.ServeReady)
+//		err := c.Declare(ctx,
+//			client.Queue{Name: "orders.dead"},
+//			client.Queue{Name: "orders", DeadLetter: &client.DeadLetter{RoutingKey: "orders.dead"}})
+//		…
+//		p, err := c.NewProducer(ctx, client.ProducerConfig{})
+//		…
+//		err = p.Publish(ctx, client.Message{RoutingKey: "orders", Body: body}) // nil means confirmed
+//		…
+//		config := client.ConsumerConfig{RetryPauses: []time.Duration{time.Second, time.Minute}}
+//		return c.Consume(ctx, "orders", config, func(ctx context.Context, d *client.Delivery) error {
+//			return ship(ctx, d.Body) // nil acknowledges the message
+//		})
+//	})
 //
-//	err = c.Consume(ctx, "orders", client.ConsumerConfig{},
-//		func(ctx context.Context, d *client.Delivery) error { … })
+// # Common tasks
 //
-// By default, a [Handler] that always fails is called forever. Set RetryPauses or [ThenDeadLetter] in
-// the [ConsumerConfig] to dead-letter its message. [Client.ConsumeBatches] handles many messages at a
-// time, [Producer.Call] waits for a reply, and [Client.Read] reads a stream.
+//   - To run a service, call [Run]. A short program or a test calls [Dial] and [Client.Close].
+//   - To retry a failed message, return an error from the [Handler], and set RetryPauses in the [ConsumerConfig].
+//   - To delay a message, set DeliverAfter in the [Message].
+//   - To handle typed values, use [NewSender] and [Decode]. To handle many at a time, use [Client.ConsumeBatches].
+//   - To wait for a reply, use [Producer.Call]. To read a stream, use [Client.Read].
+//   - To test all that, and a failover, use package mirrormqtest.
 //
 // # Reconnects
 //
@@ -25,6 +38,11 @@
 // When a connection breaks, the client connects to another broker, either from its own list or from
 // the list that the cluster has advertised. The client then repeats its declarations. Producers and
 // consumers notice only a pause. [Client.Watch] and the logger report these events.
+//
+// If a broker of a MirrorMQ cluster is silent for 1.25 s, the client asks at its other URLs whether the cluster has given
+// that broker up, and then goes on there. A single URL must be a load balancer's for that. The consumers' connection stays
+// until the cluster has deleted its exclusive queues, and while a Purge or a Delete has no answer. In all other cases,
+// and with RabbitMQ, the Heartbeat of the [Config] ends a silent connection.
 //
 // After a reconnect, a [Producer] republishes its unconfirmed messages in order. Each message
 // carries the producer's name and a sequence number (the headers x-producer and x-producer-sequence).

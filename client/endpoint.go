@@ -41,6 +41,9 @@ func parseEndpoints(urls string) ([]endpoint, error) {
 var errUnreadableURL = errors.New("the URL can't be parsed; in a password, write %2F for /, %40 for @, %23 for #, %3F for ? and %25 for %")
 
 func parseEndpoint(text string) (endpoint, error) {
+	if host, _, err := net.SplitHostPort(text); err == nil && host != "" && !strings.ContainsAny(text, "/@") {
+		text = "amqp://" + text
+	}
 	uri, err := amqp091.ParseURI(text)
 	if err != nil {
 		// Errors from net/url quote the URL or the offending part, which may be the password.

@@ -125,10 +125,7 @@ func ExampleClient_Consume() {
 		log.Panic(err)
 	}
 	publishAll(ctx, c, "orders", "good", "bad")
-	config := client.ConsumerConfig{
-		Retry:     client.Retry{Attempts: 3, Min: time.Millisecond},
-		OnFailure: client.ThenDeadLetter,
-	}
+	config := client.ConsumerConfig{RetryPauses: []time.Duration{time.Millisecond, 10 * time.Millisecond}}
 	err = c.Consume(ctx, "orders", config, func(_ context.Context, d *client.Delivery) error {
 		fmt.Printf("%s: attempt %d\n", d.Body, d.Attempt)
 		if string(d.Body) == "good" {
@@ -181,30 +178,6 @@ func ExampleClient_Declare() {
 		client.Binding{Exchange: "events", Queue: "audit", RoutingKey: "order.#"})
 	fmt.Println(err)
 	// Output: <nil>
-}
-
-// A delayed message waits in a queue without consumers until its TTL expires.
-func ExampleQueue_delay() {
-	c, done := connect()
-	defer done()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	err := c.Declare(ctx,
-		client.Queue{Name: "reminders"},
-		client.Queue{Name: "reminders.later", TTL: 20 * time.Millisecond, DeadLetter: &client.DeadLetter{RoutingKey: "reminders"}})
-	if err != nil {
-		log.Panic(err)
-	}
-	publishAll(ctx, c, "reminders.later", "pay the rent")
-	err = c.Consume(ctx, "reminders", client.ConsumerConfig{}, func(_ context.Context, d *client.Delivery) error {
-		fmt.Printf("%s\n", d.Body)
-		cancel()
-		return nil
-	})
-	if err != nil {
-		log.Panic(err)
-	}
-	// Output: pay the rent
 }
 
 func ExampleNewSender() {

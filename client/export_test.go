@@ -48,3 +48,23 @@ func (c *Client) Silence() time.Duration {
 	}
 	return 0
 }
+
+// FailWithoutPatience fails a queue's next message as if it had failed for a long time.
+func (c *Client) FailWithoutPatience(ctx context.Context, queue string, onFailure OnFailure, cause error) error {
+	k, err := c.newConsumer(queue, ConsumerConfig{OnFailure: onFailure})
+	if err != nil {
+		return err
+	}
+	defer k.close()
+	return k.each(ctx, func(d *Delivery) bool {
+		d.Redelivered = true
+		for range patienceRounds {
+			k.patience.isExhausted(d, time.Now().Add(-patienceTime))
+		}
+		k.giveUp(phases{ctx, ctx, ctx}, []*Delivery{d}, cause)
+		return false
+	})
+}
+
+// IsRemoving reports whether a purge or a deletion waits for its answer.
+func (c *Client) IsRemoving() bool { return c.removing.Load() > 0 }

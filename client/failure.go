@@ -32,8 +32,7 @@ const (
 
 // The log messages for a handler's error, by what follows it.
 const (
-	failsForever = "handler failed, and by default it is called forever while it fails, even if the queue has a " +
-		"dead-letter exchange; to end that, set RetryPauses or OnFailure: ThenDeadLetter, or give the queue a delivery limit"
+	failsAndReturns = "handler failed: the message returns to its queue"
 	failsAndRejects = "handler failed: the message is dead-lettered, or dropped if the queue has no dead-letter exchange"
 	failsAndDies    = "handler failed: the message goes to the queue's dead-letter exchange"
 	failsAndPauses  = "handler failed, and no queue would get the dead letter: the message stays in its queue, " +
@@ -48,7 +47,7 @@ func isFinal(err error) bool { return isRejection(err) || isUnusable(err) }
 
 // hasAttemptLeft reports whether a consumer without RetryPauses may call the handler again before it gives up.
 func (k *consumer) hasAttemptLeft(d *Delivery) bool {
-	if k.requeuesForever() { // Each delivery has its own attempts.
+	if k.requeues() { // Each delivery has its own attempts.
 		return d.Attempt-d.pausedAttempts < k.config.Retry.Attempts
 	}
 	return d.Attempt < k.config.Retry.Attempts
@@ -77,7 +76,7 @@ func (k *consumer) giveUpExhausted(run phases, failed []*Delivery, cause error) 
 func (k *consumer) awaitRetry(run phases, failed []*Delivery, cause error, usual time.Duration) (again []*Delivery) {
 	chosen := chosenPause(cause)
 	// A message that comes again in any case gets the chosen pause even after its last attempt.
-	alwaysPauses := chosen > 0 && k.requeuesForever() && !isFinal(cause)
+	alwaysPauses := chosen > 0 && k.requeues() && !isFinal(cause)
 	if !alwaysPauses {
 		failed = k.giveUpExhausted(run, failed, cause)
 	}
@@ -104,11 +103,39 @@ func (k *consumer) giveUp(run phases, failed []*Delivery, cause error) {
 	switch {
 	case k.config.NoAck:
 		k.logLast(failsAndLoses, failed, cause)
-	case !isFinal(cause) && k.requeuesForever():
-		k.logLast(failsForever, failed, cause)
-		settleAll(failed, failure)
+	case !isFinal(cause) && k.requeues():
+		k.requeue(run, failed, cause)
 	case chosen:
 		k.reject(run, failed, cause)
+	default:
+		k.deadLetterOrKeep(run, failed, cause)
+	}
+}
+
+// requeue returns failed deliveries to their queue, except those that have exhausted the consumer's patience.
+func (k *consumer) requeue(run phases, failed []*Delivery, cause error) {
+	hasWayOut := failed[0].subscription.session.has(reasonsCapability) || k.mayDeadLetter()
+	mayGiveUp := k.config.OnFailure != ThenRequeue && hasWayOut && !k.client.declared.limitsDeliveries(k.queue)
+	var again, exhausted []*Delivery
+	for _, d := range failed {
+		if mayGiveUp && k.patience.isExhausted(d, time.Now()) {
+			exhausted = append(exhausted, d)
+		} else {
+			again = append(again, d)
+		}
+	}
+	if len(exhausted) > 0 {
+		k.deadLetterOrKeep(run, exhausted, cause)
+	}
+	if len(again) > 0 {
+		k.logLast(failsAndReturns, again, cause)
+		settleAll(again, failure)
+	}
+}
+
+// deadLetterOrKeep ends deliveries without dropping their messages.
+func (k *consumer) deadLetterOrKeep(run phases, failed []*Delivery, cause error) {
+	switch {
 	case failed[0].subscription.session.has(reasonsCapability):
 		for _, d := range failed {
 			k.deadLetterOrSetAside(run.handling, d, cause)
@@ -123,9 +150,9 @@ func (k *consumer) giveUp(run phases, failed []*Delivery, cause error) {
 	}
 }
 
-// requeuesForever reports whether nothing in the consumer ends the attempts of a message.
-func (k *consumer) requeuesForever() bool {
-	return k.retrier == nil && k.config.OnFailure == ThenRequeue && !k.config.NoAck
+// requeues reports whether a message returns to its queue after its last attempt.
+func (k *consumer) requeues() bool {
+	return k.retrier == nil && k.config.OnFailure != ThenDeadLetter && !k.config.NoAck
 }
 
 // mayDeadLetter guesses whether the consumer's queue has a dead-letter exchange, for a broker that can't tell. It goes by
@@ -204,11 +231,11 @@ func (k *consumer) logPanic(deliveries []*Delivery, err error) {
 
 // logRetry logs an error that another attempt follows.
 func (k *consumer) logRetry(failed []*Delivery, cause error) {
-	text, logger := "handler failed", k.logger
-	if k.requeuesForever() {
-		text, logger = failsForever, k.loudLogger()
+	logger := k.logger
+	if k.requeues() {
+		logger = k.loudLogger()
 	}
-	about(logger, failed).Warn(text, "last", false, "reason", shortText(cause))
+	about(logger, failed).Warn("handler failed", "last", false, "reason", shortText(cause))
 }
 
 // logLast logs the error of a last attempt. Messages that no retry can help often come by the thousand, so they get

@@ -12,13 +12,13 @@ import (
 // ended.
 const abandonAfter = time.Second
 
-// Handler handles a delivery. By default, a handler that always fails is called forever, even if the
-// queue has a dead-letter exchange. ConsumerConfig.RetryPauses or ThenDeadLetter ends that.
+// Handler handles a delivery. Returning nil acknowledges it. After an error or a panic, the message is
+// retried: set ConsumerConfig.RetryPauses to say when and how often. If the error is wrapped by [Reject], the
+// consumer rejects the delivery at once. If the handler has settled the delivery itself, the consumer does nothing more.
 //
-// Returning nil acknowledges the delivery. After an error or a panic,
-// the consumer calls the handler again. When the attempts are used up, the consumer settles the
-// delivery as ConsumerConfig.OnFailure says. If the error is wrapped by Reject, the consumer rejects
-// the delivery at once. RetryIn chooses the pause before the next call. If the handler has settled the delivery itself, the consumer does nothing more.
+// Without RetryPauses, the consumer calls the handler three times, and then returns the message to its queue. It
+// dead-letters a message that has failed in this way for ten minutes and a hundred deliveries, unless the client has
+// declared the queue with a DeliveryLimit. With [RetryIn], the handler chooses a pause itself.
 //
 // The consumer drops no message of its own accord. If it would dead-letter one, but no queue would get
 // the dead letter, it logs the error and sets the message aside: the message stays in its queue, and later
@@ -41,7 +41,8 @@ type Handler func(ctx context.Context, d *Delivery) error
 //   - ErrAbandoned if a handler is still running;
 //   - a *BrokerError if the queue does not exist (404) or access is refused (403, 405).
 //
-// By default, a handler that always fails is called forever: see Handler.
+// If somebody deletes the queue, Consume returns 404 too. But if this client has declared it as Transient, Exclusive
+// or AutoDelete, the consumer logs a warning, and declares it again.
 func (c *Client) Consume(ctx context.Context, queue string, config ConsumerConfig, handler Handler) error {
 	return c.runHandlers(ctx, queue, config, func(run phases, k *consumer, arrivals <-chan *Delivery) {
 		call := func(ctx context.Context, one []*Delivery) error { return k.call(ctx, one[0], handler) }

@@ -1,10 +1,72 @@
 package client
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // frameOverhead is an upper bound for the size of a content header frame, not counting the
 // publisher's headers and strings.
 const frameOverhead = 1024
+
+// encodable returns a table in which Go's usual types are replaced by those that amqp091-go can encode. It copies
+// the table only if that has other types. checkTable refuses what remains of them.
+func encodable(table Headers) Headers {
+	if len(table) == 0 || table.Validate() == nil {
+		return table
+	}
+	return encodableTable(table)
+}
+
+func encodableTable[T any](table map[string]T) Headers {
+	copied := make(Headers, len(table))
+	for name, value := range table {
+		copied[name] = encodableValue(value)
+	}
+	return copied
+}
+
+func encodableList[T any](list []T) []any {
+	copied := make([]any, len(list))
+	for i, value := range list {
+		copied[i] = encodableValue(value)
+	}
+	return copied
+}
+
+func encodableValue(value any) any {
+	switch value := value.(type) {
+	case uint:
+		return encodableValue(uint64(value))
+	case uint64:
+		if value <= math.MaxInt64 { // AMQP has no larger integer.
+			return int64(value)
+		}
+	case Headers:
+		return encodableTable(value)
+	case map[string]any:
+		return encodableTable(value)
+	case map[string]string:
+		return encodableTable(value)
+	case []any:
+		return encodableList(value)
+	case []string:
+		return encodableList(value)
+	case []int:
+		return encodableList(value)
+	case []int64:
+		return encodableList(value)
+	case []uint64:
+		return encodableList(value)
+	case []float64:
+		return encodableList(value)
+	case []Headers:
+		return encodableList(value)
+	case []map[string]any:
+		return encodableList(value)
+	}
+	return value
+}
 
 // checkTable refuses headers and arguments that amqp091-go can't encode, or would encode as a
 // different value. The given name identifies the table in errors.

@@ -144,6 +144,7 @@ func TestQueuesWithOptionsAreDeclared(t *testing.T) {
 	config := quick()
 	config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	c := dial(t, start(t), config)
+	declare(t, c, client.Queue{Name: "q"})
 	classic := client.Queue{
 		Name: "kept", Type: client.ClassicQueue, Copies: 1, AckQuorum: "majority", TTL: time.Hour, Expires: time.Hour, MaxLength: 10,
 		MaxBytes: 1 << 20, Overflow: client.RejectPublish, DeadLetter: &client.DeadLetter{RoutingKey: "q"}, MaxPriority: 5, SingleActive: true,

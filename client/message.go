@@ -39,21 +39,20 @@ type Message struct {
 	// TTL is how long the message may wait in a queue, in whole milliseconds. With 0, only the
 	// queue's TTL applies.
 	TTL time.Duration
-	// Delay is how long the message waits before it is routed, at most 47 days. The delay is rounded
-	// up by less than 1/64 of its value, and can't be combined with TTL or DeduplicationKey. Delay works
-	// with every broker. With MirrorMQ, prefer DeliverAfter.
-	//
-	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, and arrives as a
-	// dead letter from that queue (header x-death). The client declares the queue, and the broker
-	// deletes the queue a day after its last use. Publish returns once the message is in that queue. If
-	// the message is unroutable after the delay, it is dropped.
-	Delay time.Duration
-	// DeliverAfter (header x-delay) and DeliverAt (header x-opt-delivery-time) make the message wait in
-	// its target queue. The message is routed at once, and its TTL begins when it is due. A broker that
-	// doesn't know the headers delivers the message at once, without an error. Set at most one of Delay,
-	// DeliverAfter and DeliverAt.
+	// DeliverAfter delays the message (header x-delay). The message is routed at once, and waits in its queue. Its
+	// TTL begins when it is due. A broker that doesn't know the header, such as RabbitMQ, delivers the message at
+	// once, without an error.
 	DeliverAfter time.Duration
-	DeliverAt    time.Time
+	// DeliverAt is like DeliverAfter, for a date (header x-opt-delivery-time).
+	DeliverAt time.Time
+	// Delay takes the place of DeliverAfter in programs that must also run with RabbitMQ. It is at most 47 days, is
+	// rounded up by less than 1/64 of its value, and can't be combined with TTL or DeduplicationKey.
+	//
+	// The message waits in the durable queue mirrormq.delayed.MILLISECONDS.EXCHANGE, behind an exchange of that
+	// name, and arrives as a dead letter from that queue (header x-death). The client declares both, and the broker
+	// deletes them a day after their last use, so keep the producer's Timeout below 23 hours. Publish returns once the
+	// message is in that queue. If the message is unroutable after the delay, it is dropped.
+	Delay time.Duration
 	// DeduplicationKey identifies the message for a queue or an exchange with Deduplication (header
 	// x-deduplication-header). In a delivery, this field, DeliverAfter and DeliverAt are empty: see Headers.
 	DeduplicationKey string
@@ -130,7 +129,7 @@ func (m *Message) shortStrings() [11]shortString {
 const maxTTL = 315_360_000_000 * time.Millisecond
 
 // validate refuses a message that can't be encoded, because amqp091-go would close the connection if
-// it were given such a message.
+// it were given such a message. It may replace the headers by an encodable copy.
 func (m *Message) validate() error {
 	short := m.shortStrings()
 	if err := checkShort(short[:]...); err != nil {
@@ -154,6 +153,10 @@ func (m *Message) validate() error {
 	if at := !m.DeliverAt.IsZero(); (m.Delay > 0 && (at || m.DeliverAfter > 0)) || (at && m.DeliverAfter > 0) {
 		return invalid("Delay, DeliverAfter and DeliverAt: set at most one of them")
 	}
+	if checkTable("headers", m.Headers) == nil {
+		return nil
+	}
+	m.Headers = encodable(m.Headers)
 	return checkTable("headers", m.Headers)
 }
 

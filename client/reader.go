@@ -25,7 +25,7 @@ var ErrNoStoredOffsets = errors.New("client: this broker can't store a reader's 
 // namedReadersCapability is announced by brokers that know the consumer argument x-stream-reader.
 const namedReadersCapability = "mirrormq_named_readers"
 
-// Position says where a reader begins in a stream. The zero value is Next().
+// Position says where a reader begins in a stream. The zero value selects ReaderConfig's default.
 type Position struct{ value any }
 
 // First is the oldest message that the stream still has.
@@ -35,7 +35,7 @@ func First() Position { return Position{"first"} }
 func Last() Position { return Position{"last"} }
 
 // Next is the first message that is published after the reader has started.
-func Next() Position { return Position{} }
+func Next() Position { return Position{"next"} }
 
 // AtOffset is the message with this offset. The reader waits for an offset that does not exist yet.
 func AtOffset(offset int64) Position { return Position{max(offset, 0)} }
@@ -47,7 +47,7 @@ func AtTime(t time.Time) Position { return Position{time.Unix(max(t.Unix(), 0), 
 type ReaderConfig struct {
 	// Name is the prefix of the consumer tag, which brokers display. Default: "c".
 	Name string
-	// From is where the reader begins. Default: Next().
+	// From is where the reader begins. Default: Next(), but First() with StoreAs.
 	From Position
 	// StoreAs makes the stream store the reader's offset under this name, of at most 255 bytes. A later reader with
 	// the name continues there, and ignores From. The stream protocol's clients share these names.
@@ -75,6 +75,17 @@ type ReaderConfig struct {
 	UntilEnd bool
 	// Arguments are further arguments of basic.consume.
 	Arguments Headers
+}
+
+// start returns the first value of reader.from.
+func (c ReaderConfig) start() any {
+	switch {
+	case c.From == Next():
+		return nil
+	case c.From == Position{} && c.StoreAs != "":
+		return First().value
+	}
+	return c.From.value
 }
 
 // Record is a message of a stream.
@@ -113,7 +124,7 @@ func (r *Record) Done() {
 // client is closed.
 func (c *Client) Read(ctx context.Context, stream string, config ReaderConfig) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		r := &reader{config: config, from: config.From.value, began: time.Now()}
+		r := &reader{config: config, from: config.start(), began: time.Now()}
 		more := true
 		err := r.run(ctx, c, stream, func(record *Record) bool {
 			more = yield(record, nil)

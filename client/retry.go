@@ -105,7 +105,7 @@ func retryExchange(queue string) string {
 // declare creates the retry exchange. The broker deletes it together with the queue.
 func (r *retrier) declare(ch *amqp091.Channel) error {
 	// An exchange that never had a binding would stay, so check first that the queue exists.
-	if _, err := ch.QueueDeclarePassive(r.queue, false, false, false, false, nil); err != nil {
+	if err := (Queue{Name: r.queue}).check(ch); err != nil {
 		return err
 	}
 	if err := (Exchange{Name: r.exchange, Kind: amqp091.ExchangeFanout, AutoDelete: true}).declare(ch); err != nil {

@@ -428,32 +428,8 @@ func TestPausesSurviveTheDeathOfABroker(t *testing.T) {
 	}
 }
 
-func TestTheFirstLogLineSaysThatAHandlerIsCalledForever(t *testing.T) {
-	parallel(t)
-	var log bytes.Buffer
-	config := quick()
-	config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	c := dial(t, start(t), config)
-	deadLettered(t, c)
-	publish(t, c, "work", "x")
-	for _, onFailure := range []client.OnFailure{client.ThenRequeue, client.ThenDeadLetter} {
-		log.Reset()
-		ctx, cancel := context.WithCancel(deadline(t))
-		err := c.Consume(ctx, "work", client.ConsumerConfig{OnFailure: onFailure}, func(context.Context, *client.Delivery) error {
-			cancel()
-			return errors.New("no")
-		})
-		cancel()
-		first, _, _ := strings.Cut(log.String(), "\n")
-		warns := strings.Contains(first, "called forever") && strings.Contains(first, "RetryPauses")
-		if err != nil || !strings.Contains(first, "handler failed") || warns != (onFailure == client.ThenRequeue) {
-			t.Errorf("OnFailure %d: error %v, first line %q; want the warning and its remedy only by default", onFailure, err, first)
-		}
-	}
-}
-
 // The test is not parallel, because it replaces the default logger.
-func TestAHandlerThatIsCalledForeverIsLoggedWithoutALogger(t *testing.T) {
+func TestAHandlersFirstErrorIsLoggedWithoutALogger(t *testing.T) {
 	var log bytes.Buffer
 	defer slog.SetDefault(slog.Default())
 	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
@@ -466,7 +442,7 @@ func TestAHandlerThatIsCalledForeverIsLoggedWithoutALogger(t *testing.T) {
 		cancel()
 		return errors.New("no")
 	})
-	if text := log.String(); err != nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, "called forever") {
+	if text := log.String(); err != nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, "handler failed") {
 		t.Errorf("got the error %v and the log %q, want only the warning", err, text)
 	}
 }

@@ -71,11 +71,12 @@ func member(t *testing.T, cluster, name string, givenUp ...any) *fakeBroker {
 	return f
 }
 
-// countEnded counts the connections of a fake broker that have ended.
-func countEnded(f *fakeBroker) *atomic.Int32 {
+// countEnded counts the connections of a fake broker that have ended. It serves them once the channel is closed.
+func countEnded(f *fakeBroker, open <-chan struct{}) *atomic.Int32 {
 	var ended atomic.Int32
 	f.serve = func(c *fakeConn) error {
 		defer ended.Add(1)
+		<-open
 		return c.play()
 	}
 	return &ended
@@ -87,15 +88,16 @@ func TestClientStaysAtASilentBroker(t *testing.T) {
 		client    *client.Client
 		questions *atomic.Int32
 	}
+	prepared, open := context.WithCancel(t.Context())
 	play := func(own, witness *fakeBroker) scene {
-		questions := countEnded(witness)
+		questions := countEnded(witness, prepared.Done())
 		return scene{dial(t, own.url()+","+witness.url(), withoutHeartbeat(t)), questions}
 	}
 	announcing, stranger := member(t, "c", "b1"), member(t, "c", "b2", "b1")
 	announcing.properties["cluster_nodes"] = []any{"amqp://" + stranger.listener.Addr().String()}
 	unasked := map[string]scene{
 		"RabbitMQ or 0.7.0":                 play(startFake(t, confirmAll), member(t, "", "b2", "")),
-		"an address that is not the user's": {questions: countEnded(stranger), client: dial(t, announcing.url(), withoutHeartbeat(t))},
+		"an address that is not the user's": {questions: countEnded(stranger, prepared.Done()), client: dial(t, announcing.url(), withoutHeartbeat(t))},
 	}
 	purged := member(t, "c", "b1")
 	purged.ignored = amqp.IDQueuePurge
@@ -108,6 +110,8 @@ func TestClientStaysAtASilentBroker(t *testing.T) {
 	declare(t, asked["an exclusive queue exists"].client, client.Queue{Name: "q", Exclusive: true})
 	go asked["a purge has no answer"].client.Purge(t.Context(), "q")
 	defer purged.stop()
+	wait.For(t, "the purge", asked["a purge has no answer"].client.IsRemoving)
+	open()
 
 	for name, s := range asked {
 		wait.For(t, name+": two questions", func() bool { return s.questions.Load() >= 2 || s.client.Stats().Reconnects > 0 })

@@ -11,7 +11,8 @@ import (
 
 // Headers holds the headers of a message or the arguments of a declaration.
 // Values may have the types that AMQP tables can hold: bool, integers, floats, string,
-// []byte, time.Time, nil, []any and Headers.
+// []byte, time.Time, nil, []any and Headers. Slices of string, int, int64, uint64, float64 or maps arrive
+// as []any, map[string]any and map[string]string as Headers, and uint and uint64 as int64.
 type Headers = amqp091.Table
 
 // Declaration is a Queue, an Exchange or a Binding.
@@ -59,6 +60,17 @@ type DeadLetter struct {
 	RoutingKey string
 }
 
+// target returns the queue or the exchange that gets the dead letters, and a request that fails if it is missing.
+func (d DeadLetter) target() (declarationID, func(*amqp091.Channel) error) {
+	if d.Exchange == "" {
+		q := Queue{Name: d.RoutingKey}
+		return q.id(), q.check
+	}
+	return Exchange{Name: d.Exchange}.id(), func(ch *amqp091.Channel) error {
+		return ch.ExchangeDeclarePassive(d.Exchange, "", true, false, false, false, nil)
+	}
+}
+
 // Queue declares a queue. The zero value of a field means the broker's default. Only RabbitMQ
 // honors the Copies field. MirrorMQ accepts the field but uses its brokers' --copies flag instead;
 // in that case Declare logs a warning.
@@ -101,7 +113,8 @@ type Queue struct {
 	// GroupHeader names a header. Messages with the same value in that header go to one consumer at a
 	// time, in order. Only MirrorMQ supports this field.
 	GroupHeader string
-	// DelayedRetry makes requeued messages wait before they are delivered again.
+	// DelayedRetry makes requeued messages wait before they are delivered again, whichever library their consumer
+	// uses. With this SDK, prefer ConsumerConfig.RetryPauses.
 	DelayedRetry *DelayedRetry
 	// ConsumerTimeout is how long a consumer may hold a message. After that, the broker cancels the
 	// consumer and requeues its messages.
@@ -163,7 +176,7 @@ func (q Queue) arguments() amqp091.Table {
 	add("x-stream-max-segment-size-bytes", q.SegmentBytes, q.SegmentBytes > 0)
 	q.DelayedRetry.addTo(table)
 	q.Deduplication.addTo(table)
-	maps.Copy(table, q.Arguments)
+	maps.Copy(table, encodable(q.Arguments))
 	return amqp091.Table(table)
 }
 
@@ -171,6 +184,9 @@ func (q Queue) declare(ch *amqp091.Channel) error {
 	_, err := ch.QueueDeclare(q.Name, !q.Transient, q.AutoDelete, q.Exclusive, false, q.arguments())
 	return err
 }
+
+// mayBeLost reports whether the queue can end with a broker, a connection or a consumer.
+func (q Queue) mayBeLost() bool { return q.Transient || q.Exclusive || q.AutoDelete }
 
 // check returns an error unless the queue exists, and the connection may use it.
 func (q Queue) check(ch *amqp091.Channel) error {
@@ -230,7 +246,7 @@ func (e Exchange) arguments() amqp091.Table {
 	table.add("x-recent-history-length", int64(e.HistoryLength), e.HistoryLength > 0)
 	table.add("x-delayed-type", e.Kind, e.Delayed)
 	e.Deduplication.addTo(table)
-	maps.Copy(table, e.Arguments)
+	maps.Copy(table, encodable(e.Arguments))
 	return amqp091.Table(table)
 }
 
@@ -267,19 +283,19 @@ func (b Binding) validate() error {
 	if err != nil {
 		return err
 	}
-	return checkTable("the binding's arguments", b.Arguments)
+	return checkTable("the binding's arguments", encodable(b.Arguments))
 }
 
 func (b Binding) declare(ch *amqp091.Channel) error {
 	if b.Queue != "" {
-		return ch.QueueBind(b.Queue, b.RoutingKey, b.Exchange, false, b.Arguments)
+		return ch.QueueBind(b.Queue, b.RoutingKey, b.Exchange, false, encodable(b.Arguments))
 	}
-	return ch.ExchangeBind(b.ToExchange, b.RoutingKey, b.Exchange, false, b.Arguments)
+	return ch.ExchangeBind(b.ToExchange, b.RoutingKey, b.Exchange, false, encodable(b.Arguments))
 }
 
 func (b Binding) remove(ch *amqp091.Channel) error {
 	if b.Queue != "" {
-		return ch.QueueUnbind(b.Queue, b.RoutingKey, b.Exchange, b.Arguments)
+		return ch.QueueUnbind(b.Queue, b.RoutingKey, b.Exchange, encodable(b.Arguments))
 	}
-	return ch.ExchangeUnbind(b.ToExchange, b.RoutingKey, b.Exchange, false, b.Arguments)
+	return ch.ExchangeUnbind(b.ToExchange, b.RoutingKey, b.Exchange, false, encodable(b.Arguments))
 }
