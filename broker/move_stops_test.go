@@ -19,7 +19,7 @@ import (
 // the change is slow to reach the topology, or its result is slow to come back.
 type moveStep struct {
 	name string
-	// op returns the change, given the queue's record before it.
+	// op returns the start of the change, given the queue's record before it.
 	op        func(q *topology.Queue) []byte
 	isApplied bool // the result is slow
 	fails     bool // the change never arrives, so the move is given up
@@ -30,7 +30,8 @@ func holdOp(q *topology.Queue) []byte {
 }
 
 func handOverOp(q *topology.Queue) []byte {
-	return topology.AppendSetMove(nil, q.ID, q.Epoch, topology.Move{To: q.Move.To, HandedOver: true})
+	op := topology.AppendSetMove(nil, q.ID, q.Epoch, topology.Move{To: q.Move.To, HandedOver: true})
+	return op[:len(op)-1] // The notes follow.
 }
 
 func endOp(q *topology.Queue) []byte {
@@ -107,7 +108,7 @@ func (s slowTopology) Commit(ctx context.Context, op []byte) (o raftgroup.Outcom
 func (s slowTopology) stopFor(op []byte) *stoppedMove {
 	for id, stop := range s.stops.byQueue.Range {
 		q, m := s.QueueByID(id.(entry.QueueID)), stop.(*stoppedMove)
-		if q != nil && q.Move.To != 0 && bytes.Equal(op, m.step.op(q)) && s.stops.byQueue.CompareAndDelete(id, m) {
+		if q != nil && q.Move.To != 0 && bytes.HasPrefix(op, m.step.op(q)) && s.stops.byQueue.CompareAndDelete(id, m) {
 			return m
 		}
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/pause"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -168,7 +169,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, obse
 		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
 		OnUnrecorded: droppedCounter(b.registry, "history"), Room: b.room,
-		DiskRooms: func(ctx context.Context) map[string]int64 { return b.http.DiskRooms(ctx) },
+		Spares: func(ctx context.Context) map[string]figures.Spare { return b.http.Spares(ctx) },
 	}, state)
 	b.logins = &login.Checker{Topology: b.metadata.View, Backends: b.backends, Stopping: b.life.Context(), Log: b.logger, Replica: b.metadata}
 	b.emitters = &emitters{registry: b.registry, shared: emit.Config{

@@ -202,7 +202,7 @@ func (p *simProcess) openGroups() error {
 		return err
 	}
 	b.makeTopology(p.loopConfig(entry.Topology), state, simObserver{events{b}, p})
-	b.metadata.Relocator.DiskRooms = nil // These brokers have no HTTP API, and their disks never fill.
+	b.metadata.Relocator.Spares = nil // These brokers have no HTTP API, and their disks never fill.
 	b.member = b.newMember(b.metadata, simReplicas{p, log}, p.keepMembers)
 	b.recovery = recovery.New(recovery.Config{Runtime: b.runtime(), Cluster: b.cluster, Metadata: b.metadata})
 	p.drive(b.metadata.Loop())

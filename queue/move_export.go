@@ -70,6 +70,63 @@ func (mv Moving) HasClaims() (has bool) {
 // new group would not know of that, and would drop messages.
 func (mv Moving) HasInheritedRoom() bool { return mv.dq.extraRoom().messages > 0 }
 
+// StateBytes returns a lower bound for the size of a queue's op HandOver, which also sets the pause of a move. O(1).
+func StateBytes(m *Machine, id entry.QueueID) int64 {
+	const hashBytes, orderKeyBytes, delayedBytes, expiryBytes = 16, 8, 3, 2
+	q := m.queues.find(id)
+	if q == nil {
+		return 0
+	}
+	size := int64(m.KnownKeys(id)) * hashBytes
+	if q.orderKeys != nil {
+		size += int64(q.orderKeys.live) * orderKeyBytes
+	}
+	if q.delayed != nil {
+		size += int64(q.delayed.messages.live) * delayedBytes
+	}
+	switch {
+	case q.settings.Expires:
+		size += int64(q.messages.live) * expiryBytes
+	case q.expirations != nil:
+		size += int64(q.expirations.live) * expiryBytes
+	}
+	return size
+}
+
+// Turns returns the consumers that wait for a message, in the order in which they would get one.
+func (mv Moving) Turns() (ids []ConsumerID) {
+	for _, l := range mv.dq.serviceQueue {
+		for c := l.first; c != nil; c = c.next {
+			ids = append(ids, c.ID)
+		}
+	}
+	return ids
+}
+
+// SetTurns lets the given consumers come first among those of their priority, in the given order.
+func (mv Moving) SetTurns(ids []ConsumerID) {
+	for _, l := range mv.dq.serviceQueue {
+		var others []*consumer
+		for c := l.first; c != nil; c = c.next {
+			if !slices.Contains(ids, c.ID) {
+				others = append(others, c)
+			}
+		}
+		sendToEnd := func(c *consumer) {
+			if c != nil && c.list == l {
+				c.leaveList()
+				l.push(c)
+			}
+		}
+		for _, id := range ids {
+			sendToEnd(mv.dispatcher.consumers[id])
+		}
+		for _, c := range others {
+			sendToEnd(c)
+		}
+	}
+}
+
 // Unreported returns the messages that were unacked in the former group, and that no channel has reported to this
 // leader. A client may have seen them. REQUIRES: the op HandOver has brought the queue.
 func (mv Moving) Unreported() (ids []entry.Range) {

@@ -38,3 +38,6 @@ func (s *Shortage) UnmarshalText(name []byte) error {
 	}
 	return nil
 }
+
+// Spare holds the bytes that a broker can take before its alarms begin.
+type Spare struct{ Disk, Memory int64 }

@@ -24,10 +24,13 @@ type Move struct {
 	HandedOver bool
 	// Failure says why the queue's latest move was given up. It is empty during a move, and after one that has succeeded.
 	Failure string
+	// Notes passes the old leader's memory of the queue to the new one: see queuegroup.Moves.Notes. It is empty unless
+	// HandedOver is set, and then takes the place of Failure in the op.
+	Notes string
 }
 
-// maxFailure bounds the bytes of Move.Failure.
-const maxFailure = 1024
+// MaxMoveText bounds the bytes of Move.Failure and Move.Notes.
+const MaxMoveText = 1024
 
 // IsMoving reports whether a move or an older kind of relocation has begun, and has not ended.
 func (q *Queue) IsMoving() bool { return q.Move.To != 0 || !q.Home().IsSettled() }
@@ -36,7 +39,7 @@ func (q *Queue) IsMoving() bool { return q.Move.To != 0 || !q.Home().IsSettled()
 // one of these things:
 //
 //   - It begins or ends the copying, while the queue is not held. The index of the op's entry becomes the epoch.
-//   - It changes only HandedOver, while the queue is held.
+//   - It changes only HandedOver and Notes, while the queue is held.
 func AppendSetMove(dst []byte, id entry.QueueID, epoch uint64, m Move) []byte {
 	dst = binary.LittleEndian.AppendUint64(append(dst, byte(opSetMove)), uint64(id))
 	return m.append(binary.AppendUvarint(dst, epoch))
@@ -44,13 +47,21 @@ func AppendSetMove(dst []byte, id entry.QueueID, epoch uint64, m Move) []byte {
 
 func (m Move) append(dst []byte) []byte {
 	dst = varint.AppendFlags(binary.AppendUvarint(dst, uint64(m.To)), m.HandedOver)
-	return varint.AppendBytes(dst, m.Failure[:min(len(m.Failure), maxFailure)])
+	text := m.Failure
+	if m.HandedOver {
+		text = m.Notes
+	}
+	return varint.AppendBytes(dst, text[:min(len(text), MaxMoveText)])
 }
 
 func parseMove(r *varint.Reader) Move {
 	m := Move{To: entry.GroupID(r.AtMost(uint64(entry.Volatile - 1)))}
 	r.Flags(&m.HandedOver)
-	m.Failure = r.Text()
+	if m.HandedOver {
+		m.Notes = r.Text()
+	} else {
+		m.Failure = r.Text()
+	}
 	return m
 }
 

@@ -24,7 +24,7 @@ var moveSteps = map[string]moveStep{
 	"elsewhere":    toMove(Move{To: 3}),
 	"to itself":    toMove(Move{To: 1}),
 	"give up":      toMove(Move{Failure: "too slow"}),
-	"hand over":    toMove(Move{To: 2, HandedOver: true}),
+	"hand over":    toMove(Move{To: 2, HandedOver: true, Notes: "of the leader"}),
 	"hold":         toHome(Home{Group: 1, Next: 2}),
 	"hold for 3":   toHome(Home{Group: 1, Next: 3}),
 	"cancel":       toHome(Home{Group: 1}),
@@ -80,7 +80,7 @@ func TestEachStepOfAMoveSurvivesACheckpoint(t *testing.T) {
 		{"give up", Move{Failure: "too slow"}, true},
 		{"begin", Move{To: 2}, true},
 		{"hold", Move{To: 2}, true},
-		{"hand over", Move{To: 2, HandedOver: true}, false},
+		{"hand over", Move{To: 2, HandedOver: true, Notes: "of the leader"}, false},
 		{"finish", Move{}, false},
 	} {
 		before := q.Epoch
@@ -122,9 +122,9 @@ func TestAMoveOfAnOlderReleaseEndsBeforeANewOneBegins(t *testing.T) {
 
 func TestALongReasonForGivingUpIsCut(t *testing.T) {
 	d, q := queueAfter(t, MoveLevel, "begin")
-	q = d.do(AppendSetMove(nil, q.ID, q.Epoch, Move{Failure: strings.Repeat("x", 2*maxFailure)})).Queue
-	if got := len(q.Move.Failure); got != maxFailure {
-		t.Errorf("the record keeps %d bytes, want %d", got, maxFailure)
+	q = d.do(AppendSetMove(nil, q.ID, q.Epoch, Move{Failure: strings.Repeat("x", 2*MaxMoveText)})).Queue
+	if got := len(q.Move.Failure); got != MaxMoveText {
+		t.Errorf("the record keeps %d bytes, want %d", got, MaxMoveText)
 	}
 }
 

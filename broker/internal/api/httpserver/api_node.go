@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -77,15 +78,20 @@ func (s *Server) SetAside(ctx context.Context) (losses []apitypes.SetAside) {
 	return losses
 }
 
-// DiskRooms returns for each broker that answers how many bytes its log may grow until the disk alarm.
-func (s *Server) DiskRooms(ctx context.Context) map[string]int64 {
-	rooms := make(map[string]int64)
+// Spares returns for each broker that answers how much its log and its memory may grow until an alarm.
+func (s *Server) Spares(ctx context.Context) map[string]figures.Spare {
+	spares := make(map[string]figures.Spare)
 	for _, node := range s.nodesWithLogs(ctx) {
+		spare := figures.Spare{Disk: math.MaxInt64, Memory: math.MaxInt64}
 		if free := cmp.Or(node.Log.FreeBytes, node.DiskFree); free > 0 { // Releases up to 0.7.0 have only DiskFree.
-			rooms[node.Name] = free - node.DiskFreeLimit
+			spare.Disk = free - node.DiskFreeLimit
 		}
+		if node.MemoryLimit > 0 {
+			spare.Memory = node.MemoryLimit - node.MemoryUsed
+		}
+		spares[node.Name] = spare
 	}
-	return rooms
+	return spares
 }
 
 // node also finds a broker under rabbit@NAME, because Nagios's checks build that name from the host's.

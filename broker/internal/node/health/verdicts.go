@@ -84,6 +84,16 @@ func (m *Monitor) Of(name string) *apitypes.Health {
 // IsSick reports whether a broker should lead nothing. That holds in each state but Well.
 func (m *Monitor) IsSick(name string) bool { return m.verdictOn(name).state != apitypes.Well }
 
+// Sick returns the sorted names of the brokers whose figures are bad now. It leaves out those that recover.
+func (m *Monitor) Sick() (names []string) {
+	for name, v := range base.InKeyOrder(*m.verdicts.Load()) {
+		if v.state != apitypes.Well && v.state != apitypes.Recovering {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // IsLate reports whether a broker is sick, or has a write that hangs. Changes of the topology don't wait for such a
 // broker, so it must ask for them before it relies on its replica.
 func (m *Monitor) IsLate(name string) bool { return m.verdictOn(name) != verdict{} }

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
@@ -28,8 +29,8 @@ import (
 type Config struct {
 	// Room says whether a broker is too low on memory or disk space to take a relocated queue. It may be nil.
 	Room *room.Gate
-	// DiskRooms is grouping.RelocatorConfig.DiskRooms.
-	DiskRooms func(context.Context) map[string]int64
+	// Spares is grouping.RelocatorConfig.Spares.
+	Spares func(context.Context) map[string]figures.Spare
 	// LoopConfig is for the loop of the topology's group.
 	LoopConfig raftgroup.Config
 	Layout     *placement.Layout

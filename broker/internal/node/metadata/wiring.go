@@ -72,7 +72,8 @@ func (m *Store) openRelocations(runtime base.Runtime) {
 	}
 	m.Relocator = &grouping.Relocator{RelocatorConfig: grouping.RelocatorConfig{
 		Context: m.Context, Logger: m.Logger, Topology: m, Gateways: m.Gateways, Room: m.Room, AwaitFlushed: m.Flushes.awaitEverywhere,
-		Missing: m.Cluster.Peers.Missing, Unflushed: m.Cluster.Applied.Unflushed, DiskRooms: m.DiskRooms, BrokersOf: m.Layout.BrokersOf,
+		Missing: m.Cluster.Peers.Missing, Sick: m.Cluster.Health.Sick, Unflushed: m.Cluster.Applied.Unflushed,
+		Spares: m.Spares, BrokersOf: m.Layout.BrokersOf,
 	}}
 	m.Storer.Relocator = m.Relocator
 	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}

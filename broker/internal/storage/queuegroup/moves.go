@@ -25,7 +25,10 @@ type Moves struct {
 	replica  *replica.Replica
 	deaths   *deaths.Tracker
 	absence  *absence
+	expiry   *queueExpiry
 	operator *Operator
+
+	opening map[entry.QueueID]moveNotes // from Opening until the queue arrives
 }
 
 // read runs f on the loop, with the leader's view of a queue.
@@ -48,6 +51,20 @@ func (ms *Moves) IDs(ctx context.Context, q entry.QueueID) (ids []entry.Range, e
 		return nil, errInherited
 	}
 	return ids, err
+}
+
+// StateBytes returns queue.StateBytes.
+func (ms *Moves) StateBytes(ctx context.Context, q entry.QueueID) (size int64, err error) {
+	err = ms.read(ctx, q, func(queue.Moving) { size = queue.StateBytes(ms.replica.State, q) })
+	return size, err
+}
+
+// Notes returns what only this leader knows of a frozen queue, for Opening in the new group.
+func (ms *Moves) Notes(ctx context.Context, q entry.QueueID) (notes string, err error) {
+	err = ms.read(ctx, q, func(moving queue.Moving) {
+		notes = moveNotes{unused: ms.expiry.unusedTime(q), turns: moving.Turns()}.encode()
+	})
+	return notes, err
 }
 
 // Messages returns queue.Moving.Messages.
@@ -134,8 +151,9 @@ func (ms *Moves) Content(ref entry.Ref) (entry.Content, error) {
 }
 
 // Opening returns the ops that let this group serve a queue that was handed over to it. They requeue the unacked
-// messages that no gateway has reported. The flag says whether all brokers have reported their consumers.
-func (ms *Moves) Opening(ctx context.Context, q entry.QueueID, epoch uint64, allReported bool) (ops []byte, err error) {
+// messages that no gateway has reported. The flag says whether all brokers have reported their consumers. The notes
+// come from the old group's Notes, and take effect with those ops.
+func (ms *Moves) Opening(ctx context.Context, q entry.QueueID, epoch uint64, allReported bool, notes string) (ops []byte, err error) {
 	err = ms.inEpoch(ctx, q, epoch, func(moving queue.Moving, info *queue.Info) error {
 		ops = queue.AppendInEpoch(raftgroup.TakeOps(), q, epoch)
 		if !info.Arriving { // An earlier leader has opened the queue.
@@ -147,6 +165,7 @@ func (ms *Moves) Opening(ctx context.Context, q entry.QueueID, epoch uint64, all
 		if unreported := moving.Unreported(); len(unreported) > 0 {
 			ops = queue.AppendReturn(ops, q, queue.Released, unreported)
 		}
+		base.Put(&ms.opening, q, parseMoveNotes(notes))
 		ops = queue.AppendArrived(ops, q)
 		return nil
 	})
@@ -165,6 +184,19 @@ func (ms *Moves) applied(fx *queue.Effects) {
 	}
 	for _, q := range fx.Thawed {
 		ms.deaths.Reconsider(q)
+	}
+	for _, q := range fx.Arrived {
+		ms.takeNotes(q)
+	}
+}
+
+// takeNotes lets a queue that has arrived go on as in its former group.
+func (ms *Moves) takeNotes(q entry.QueueID) {
+	notes, has := ms.opening[q]
+	delete(ms.opening, q)
+	if moving, there := queue.MovingOf(ms.replica.Dispatcher, q); has && there {
+		ms.expiry.resume(q, notes.unused)
+		moving.SetTurns(notes.turns)
 	}
 }
 

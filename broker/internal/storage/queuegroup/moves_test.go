@@ -48,7 +48,7 @@ func (u *leaderUnderTest) handOver() *leaderUnderTest {
 func (u *leaderUnderTest) open(allReported bool) {
 	var ops []byte
 	testsupport.Must(u.t, u.await(func() (err error) {
-		ops, err = u.Moves.Opening(u.t.Context(), linkQueue, holdEpoch, allReported)
+		ops, err = u.Moves.Opening(u.t.Context(), linkQueue, holdEpoch, allReported, "")
 		return err
 	}))
 	u.peers[0].submit(ops)
@@ -94,7 +94,7 @@ func TestOnlyTheQueueOfAHoldIsHandedOverOrOpened(t *testing.T) {
 		testsupport.ExpectError(t, "the handover of a thawed queue", err, ErrOtherEpoch)
 	}
 	err := u.await(func() error {
-		_, err := u.Moves.Opening(t.Context(), linkQueue, holdEpoch, true)
+		_, err := u.Moves.Opening(t.Context(), linkQueue, holdEpoch, true, "")
 		return err
 	})
 	if !errors.Is(err, ErrOtherEpoch) {

@@ -124,5 +124,5 @@ func (g *Group) addRequestParts(c *Config) {
 	g.purges = &purges{replica: g.Replica, delays: g.Delays, server: c.Server}
 	g.demand = &demand{replica: g.Replica}
 	g.Operator = &Operator{replica: g.Replica, early: g.early, server: c.Server}
-	g.Moves = &Moves{replica: g.Replica, deaths: g.Deaths, absence: g.absence, operator: g.Operator}
+	g.Moves = &Moves{replica: g.Replica, deaths: g.Deaths, absence: g.absence, expiry: g.expiry, operator: g.Operator}
 }

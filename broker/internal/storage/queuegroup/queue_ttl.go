@@ -14,7 +14,7 @@ import (
 
 // queueExpiry owns the deletion of queues that were unused for too long (x-expires, RabbitMQ's queue TTL).
 // Consumers, basic.get, declares and delayed messages count as use. The other parts note each use in the timers. The
-// timers live in the leader's memory, and restart when the leader changes.
+// timers live in the leader's memory, and restart after an election.
 type queueExpiry struct {
 	replica  *replica.Replica
 	deaths   *deaths.Tracker
@@ -51,6 +51,31 @@ func (e *queueExpiry) applied(fx *queue.Effects) {
 	}
 }
 
+// unusedTime returns how long a queue with x-expires has been unused, and 0 for other queues.
+func (e *queueExpiry) unusedTime(id entry.QueueID) time.Duration {
+	q, now := e.ttl.queues[id], e.replica.Loop.Now()
+	if q == nil || e.isInUse(id) {
+		return 0
+	}
+	return max(min(now.Sub(q.lastUsed), now.Sub(e.absence.assumedUse(now))), 0)
+}
+
+// arrivalGrace is the least time that a moved queue has left, unless its x-expires is shorter. The requests that have
+// waited for the move may be uses, and must arrive in time.
+const arrivalGrace = 5 * time.Second
+
+// resume lets the timer of a moved queue go on from the time that the queue was unused in its former group.
+func (e *queueExpiry) resume(id entry.QueueID, unused time.Duration) {
+	if q := e.ttl.queues[id]; q != nil && !q.deleting {
+		q.lastUsed = e.replica.Loop.Now().Add(-max(min(unused, q.unusedFor-arrivalGrace), 0))
+		e.ttl.checkAt(q, q.lastUsed.Add(q.unusedFor))
+	}
+}
+
+func (e *queueExpiry) isInUse(q entry.QueueID) bool {
+	return e.replica.Dispatcher.Consumers(q) > 0 || e.hasDelayed(q) || e.absence.lacksReport(q)
+}
+
 // deleteUnused proposes to delete expired queues. As in RabbitMQ, the queues' messages are deleted too.
 //
 // The deletion goes through the group's log first, and then to the topology (Metadata.Expired). So the
@@ -70,7 +95,7 @@ func (e *queueExpiry) deleteUnused() {
 		}
 		expires := q.lastUsed.Add(q.unusedFor)
 		switch {
-		case e.replica.Dispatcher.Consumers(q.id) > 0, e.hasDelayed(q.id), e.absence.lacksReport(q.id):
+		case e.isInUse(q.id):
 			q.lastUsed = now
 			e.ttl.checkAt(q, now.Add(q.unusedFor))
 		case e.replica.IsMoving(q.id): // The other group may have consumers, so the time begins anew after the relocation.

@@ -160,6 +160,7 @@ func (g *Group) Follow() {
 	g.autoDelete.unconsumed.stop()
 	g.memory.follow()
 	g.measurer.Follow()
+	g.Moves.opening = nil
 	g.consumers.clear()
 	g.rejections.Follow()
 	g.closings.follow()

@@ -89,6 +89,9 @@ func (p *passes) ended(took time.Duration) (caughtUp bool, err error) {
 
 // catchUp copies until the rest is small.
 func (c *copier) catchUp(ctx context.Context) error {
+	if err := c.checkState(ctx); err != nil {
+		return err
+	}
 	var all passes
 	for c.rests = true; ; c.rests = false {
 		began := time.Now()
@@ -133,10 +136,10 @@ func (c *copier) awaitOldReplicas(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, prepareTime)
 	defer cancel()
 	err := c.Gateways.Get(c.queue.Group).AwaitAll(ctx)
-	if missing := c.Missing(); err != nil && len(missing) > 0 {
-		return waitingFor(missing, errAway)
+	if err != nil {
+		return cmp.Or(c.checkBrokers(), err)
 	}
-	return err
+	return nil
 }
 
 // copyPage copies the first messages of a range, and returns the id at which the next page begins.

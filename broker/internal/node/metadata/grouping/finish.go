@@ -23,7 +23,7 @@ func (m *Mover) finish(ctx context.Context, q *topology.Queue) error {
 	allReported := m.awaitReports(ctx)
 	ctx, cancel := context.WithTimeout(ctx, gateway.CallTimeout)
 	defer cancel()
-	ops, err := to.Moves.Opening(ctx, q.ID, q.Epoch, allReported)
+	ops, err := to.Moves.Opening(ctx, q.ID, q.Epoch, allReported, q.Move.Notes)
 	if errors.Is(err, queuegroup.ErrOtherEpoch) {
 		// The group's log has lost the handover, as in a recovery from a broker without a replica of the group. The
 		// old group still has the queue, so let it cancel the hold. The topology refuses this if the move has ended.

@@ -22,6 +22,10 @@ const (
 	holdTime = 2 * time.Second
 	// prepareTime is the timeout for the waits that precede the hold.
 	prepareTime = 10 * time.Second
+	// A hold waits at least four times for all replicas of a group. So it can't succeed if each wait takes slowestCommit.
+	// Up to commitProbes waits before the hold find that out.
+	slowestCommit = holdTime / 4
+	commitProbes  = 3
 	// maxHandOver bounds the bytes of the op HandOver.
 	maxHandOver = 48 << 20
 )
@@ -31,9 +35,11 @@ var (
 	// A move must wait for the requests that are in flight to the old group. A broker that is unreachable may have such
 	// requests, and can't report their arrival.
 	errAway   = errors.New("queues move only while all brokers are reachable, and none is stalled")
+	errSick   = errors.New("queues move only while no broker is sick")
 	errBehind = errors.New("earlier requests are still in flight, perhaps to a group that has lost a broker")
 
 	errSlow      = errors.New("the brokers have taken too long to hand the queue over")
+	errSlowGroup = errors.New("its replicas store entries too slowly to hand a queue over")
 	errRefused   = errors.New("the new group has refused an incomplete copy, and the queue keeps all its messages")
 	errTooLarge  = fmt.Errorf("the queue's delays, expiries and keys take more than %d MiB", maxHandOver>>20)
 	errOvertaken = errors.New("another request is moving or deleting the queue")
@@ -67,7 +73,7 @@ func (c *copier) handOver(ctx context.Context) (epoch uint64, err error) {
 		return c.epoch, err
 	}
 	if err = c.sendRest(ctx, h); err == nil {
-		_, err = c.setMove(ctx, h.queue, h.epoch, topology.Move{To: h.home.Next, HandedOver: true})
+		err = c.recordHandOver(ctx, h)
 	}
 	if err == nil {
 		return 0, nil
@@ -77,10 +83,18 @@ func (c *copier) handOver(ctx context.Context) (epoch uint64, err error) {
 	return epoch, err
 }
 
-// prepare does the waiting that can come before the hold, where it delays no client.
+func (c *copier) recordHandOver(ctx context.Context, h hold) error {
+	notes, err := c.from.Moves.Notes(ctx, h.queue)
+	if err == nil {
+		_, err = c.setMove(ctx, h.queue, h.epoch, topology.Move{To: h.home.Next, HandedOver: true, Notes: notes})
+	}
+	return err
+}
+
+// prepare does the waiting that can come before the hold, where it delays no client. It fails if the hold can't succeed.
 func (c *copier) prepare(ctx context.Context) error {
-	if missing := c.Missing(); len(missing) > 0 {
-		return waitingFor(missing, errAway)
+	if err := cmp.Or(c.checkBrokers(), c.checkState(ctx)); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, prepareTime)
 	defer cancel()
@@ -97,10 +111,31 @@ func (c *copier) prepare(ctx context.Context) error {
 		}
 	}
 	// The slowest replica of the new group must have the contents too. Messages have come meanwhile, so copy again.
-	if err := c.to.AwaitAll(ctx); err != nil {
+	if err := awaitQuickCommit(ctx, c.to); err != nil {
 		return err
 	}
 	return c.pass(ctx)
+}
+
+// checkState fails if the queue's state is too large for the op HandOver.
+func (c *copier) checkState(ctx context.Context) error {
+	size, err := c.from.Moves.StateBytes(ctx, c.queue.ID)
+	if size > maxHandOver {
+		return errTooLarge
+	}
+	return err
+}
+
+// awaitQuickCommit waits until all replicas of a group have its entries so far. It fails if they are too slow for a
+// hold. No broker counts as sick if all are slow, or during the first seconds of a sickness.
+func awaitQuickCommit(ctx context.Context, g *gateway.Client) error {
+	for range commitProbes {
+		began := time.Now()
+		if err := g.AwaitAll(ctx); err != nil || time.Since(began) < slowestCommit {
+			return err
+		}
+	}
+	return fmt.Errorf("group %d: %w", g.Group, errSlowGroup)
 }
 
 // sendRest waits for the requests in flight, freezes the queue, and gives the new group all that it lacks.

@@ -40,12 +40,14 @@ type RelocatorConfig struct {
 	Gateways *base.Table[entry.GroupID, *gateway.Client]
 	// Room says whether a broker is too low on memory or disk space to take a queue. It may be nil.
 	Room *room.Gate
-	// DiskRooms asks the brokers how many bytes their logs may grow until a disk alarm. It may be nil.
-	DiskRooms func(context.Context) map[string]int64
+	// Spares asks the brokers how far they are from their alarms. It may be nil.
+	Spares func(context.Context) map[string]figures.Spare
 	// BrokersOf returns the brokers that have a replica of a group.
 	BrokersOf func(entry.GroupID) []string
 	// Missing returns the brokers of the cluster that are unreachable or stalled.
 	Missing func() []string
+	// Sick returns the brokers that are much slower than the others.
+	Sick func() []string
 	// AwaitFlushed waits until all brokers have done their parts of the steps up to the topology's entry at index: see
 	// metadata.Flushes. It returns false if that takes too long.
 	AwaitFlushed func(ctx context.Context, index uint64) bool
@@ -131,11 +133,22 @@ func (r *Relocator) begin(ctx context.Context, ids []entry.QueueID, to entry.Gro
 }
 
 func (r *Relocator) mayBegin(q *topology.Queue, to entry.GroupID) error {
+	return cmp.Or(r.checkBrokers(), r.checkRoom(q.Group, to))
+}
+
+// checkBrokers fails unless all brokers can take their steps of a hold in time.
+func (r *Relocator) checkBrokers() error {
 	if missing := r.Missing(); len(missing) > 0 {
 		return waitingFor(missing, errAway)
 	}
-	return r.checkRoom(q.Group, to)
+	if sick := r.Sick(); len(sick) > 0 {
+		return waitingFor(sick, errSick)
+	}
+	return nil
 }
+
+// waitsForBroker reports whether checkBrokers has refused a move.
+func waitsForBroker(err error) bool { return errors.Is(err, errAway) || errors.Is(err, errSick) }
 
 // checkRoom fails if copying from one group to another would burden a broker that is low on memory or disk space. Room
 // answers that question only for a single message, so checkRoom asks it about a made-up one.

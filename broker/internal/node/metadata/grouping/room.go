@@ -8,25 +8,32 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/bytesize"
 )
 
 // A move writes a second copy of its queue at each broker of the new group, also at those that have the first. The first
-// copy's space comes back only after the move. So all those brokers need that much room above their disk alarms.
+// copy's space comes back only after the move. So all those brokers need that much room below their alarms: on disk for
+// the contents, and in memory for the messages' records and the queue's keys.
 
 const (
 	// copyOverhead is about how many bytes the log and the checkpoints need for a copied message, beside its content.
 	copyOverhead = 64
+	// recordBytes is about how much memory a copied message needs.
+	recordBytes = 28
 	// smallCopy is the size up to which no broker is asked for its room. The log itself takes space in such steps.
 	smallCopy = 1 << 20
 )
 
-var errNoRoom = errors.New("the copy would raise a disk alarm")
+var (
+	errNoDisk   = errors.New("the copy would raise a disk alarm")
+	errNoMemory = errors.New("the copy would raise a memory alarm")
+)
 
-// fitting returns those of the queues for whose copies the new group has room. It returns errNoRoom instead of none.
+// fitting returns those of the queues for whose copies the new group has room. It returns ErrNotNow instead of none.
 func (r *Relocator) fitting(ctx context.Context, queues []*topology.Queue, to entry.GroupID) (fit []*topology.Queue, err error) {
-	if r.DiskRooms == nil || len(queues) == 0 {
+	if r.Spares == nil || len(queues) == 0 {
 		return queues, nil
 	}
 	var underway []*topology.Queue
@@ -37,7 +44,7 @@ func (r *Relocator) fitting(ctx context.Context, queues []*topology.Queue, to en
 	if err != nil || total <= smallCopy {
 		return queues, err
 	}
-	rooms := r.DiskRooms(ctx)
+	rooms := r.Spares(ctx)
 	for _, q := range underway { // Count all of it, because only its copier knows how far it has got.
 		r.takeRoom(rooms, q.Move.To, sizes[q.ID])
 	}
@@ -55,41 +62,52 @@ func (r *Relocator) fitting(ctx context.Context, queues []*topology.Queue, to en
 	return fit, nil
 }
 
-// copySizes returns the bytes that the copy of each queue takes, and their sum.
-func (r *Relocator) copySizes(ctx context.Context, queues []*topology.Queue) (sizes map[entry.QueueID]int64, total int64, err error) {
+// copySizes returns the room that the copy of each queue takes, and the sum of their bytes on disk.
+func (r *Relocator) copySizes(ctx context.Context, queues []*topology.Queue) (sizes map[entry.QueueID]figures.Spare, total int64, err error) {
 	byGroup := make(map[entry.GroupID][]entry.QueueID)
 	for _, q := range queues {
 		byGroup[q.Group] = append(byGroup[q.Group], q.ID)
 	}
-	sizes = make(map[entry.QueueID]int64)
+	sizes = make(map[entry.QueueID]figures.Spare)
 	for group, ids := range base.InKeyOrder(byGroup) {
 		counts, err := r.Gateways.Get(group).Requests.CountNow(ctx, ids)
 		if err != nil {
 			return nil, 0, fmt.Errorf("%w: group %d has not told the size of its queues: %w", ErrNotNow, group, err)
 		}
 		for i, id := range ids {
-			sizes[id] = int64(counts[i].Bytes + counts[i].Messages()*copyOverhead)
-			total += sizes[id]
+			c := &counts[i]
+			sizes[id] = figures.Spare{
+				Disk:   int64(c.Bytes + c.Messages()*copyOverhead),
+				Memory: int64(c.ExtraMemory + c.Messages()*recordBytes),
+			}
+			total += sizes[id].Disk
 		}
 	}
 	return sizes, total, nil
 }
 
 // checkFit passes a broker that has not told its room. The copier still stops at that broker's alarm.
-func (r *Relocator) checkFit(rooms map[string]int64, q *topology.Queue, to entry.GroupID, size int64) error {
+func (r *Relocator) checkFit(rooms map[string]figures.Spare, q *topology.Queue, to entry.GroupID, size figures.Spare) error {
 	for _, broker := range r.BrokersOf(to) {
-		if room, isKnown := rooms[broker]; isKnown && size > max(room, 0) {
+		room, isKnown := rooms[broker]
+		disk, memory := max(room.Disk, 0), max(room.Memory, 0)
+		switch {
+		case !isKnown:
+		case size.Disk > disk:
 			return fmt.Errorf("%w: queue %q needs %s, and %s has only %s above its limit",
-				errNoRoom, q.Name, bytesize.Format(size), broker, bytesize.Format(max(room, 0)))
+				errNoDisk, q.Name, bytesize.Format(size.Disk), broker, bytesize.Format(disk))
+		case size.Memory > memory:
+			return fmt.Errorf("%w: queue %q needs %s, and %s has only %s below its watermark",
+				errNoMemory, q.Name, bytesize.Format(size.Memory), broker, bytesize.Format(memory))
 		}
 	}
 	return nil
 }
 
-func (r *Relocator) takeRoom(rooms map[string]int64, to entry.GroupID, size int64) {
+func (r *Relocator) takeRoom(rooms map[string]figures.Spare, to entry.GroupID, size figures.Spare) {
 	for _, broker := range r.BrokersOf(to) {
-		if _, isKnown := rooms[broker]; isKnown {
-			rooms[broker] -= size
+		if room, isKnown := rooms[broker]; isKnown {
+			rooms[broker] = figures.Spare{Disk: room.Disk - size.Disk, Memory: room.Memory - size.Memory}
 		}
 	}
 }

@@ -90,7 +90,7 @@ func (sp *Spreader) SpreadSome() bool {
 	}
 	relocated, err := sp.Relocator.RelocateQueues(sp.Context, ids, to)
 	sp.countFailures(queues, err)
-	if errors.Is(err, errAway) { // A broker is unreachable. Log nothing: the command "status" shows that.
+	if waitsForBroker(err) { // A broker is unreachable. Log nothing: the command "status" shows that.
 		return false
 	}
 	if err != nil {
@@ -108,7 +108,7 @@ func (sp *Spreader) countFailures(queues []*topology.Queue, refusal error) {
 		q := sp.Topology.QueueByID(before.ID)
 		var failure string
 		switch {
-		case q != nil && errors.Is(refusal, errNoRoom):
+		case q != nil && (errors.Is(refusal, errNoDisk) || errors.Is(refusal, errNoMemory)):
 			failure = refusal.Error()
 		case q != nil && q.Epoch != before.Epoch && q.Move.Failure != "":
 			failure = q.Move.Failure

@@ -14,8 +14,10 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 	"github.com/mirrormq/mirrormq/log"
 	"github.com/mirrormq/mirrormq/queue"
 )
@@ -132,6 +134,7 @@ func TestAMoveThatIsGivenUpSaysWhyAndLeavesTheQueueWhole(t *testing.T) {
 			m.Unflushed = func(uint64) []string { return others }
 		},
 		"stalled (waiting for b2, b3)": func(m *grouping.Mover) { m.Missing = func() []string { return others } },
+		"sick (waiting for b2, b3)":    func(m *grouping.Mover) { m.Sick = func() []string { return others } },
 		"wrong checksum": func(m *grouping.Mover) {
 			m.Bodies = func(context.Context) grouping.Bodies { return unreadableBodies{} }
 		},
@@ -161,6 +164,72 @@ func TestNoMoveBeginsWhileABrokerIsAway(t *testing.T) {
 			t.Errorf("the move returned %v, want it to name b2, and not to begin", err)
 		}
 	})
+}
+
+func TestAMoveThatCannotSucceedDoesNotBegin(t *testing.T) {
+	spare := func(s figures.Spare) func(*grouping.Mover) {
+		return func(m *grouping.Mover) {
+			m.Spares = func(context.Context) map[string]figures.Spare { return map[string]figures.Spare{storetest.Self: s} }
+		}
+	}
+	for want, change := range map[string]func(*grouping.Mover){
+		"sick (waiting for b2)": func(m *grouping.Mover) { m.Sick = func() []string { return []string{"b2"} } },
+		"a disk alarm":          spare(figures.Spare{Disk: 1 << 20, Memory: 1 << 30}),
+		"a memory alarm":        spare(figures.Spare{Disk: 1 << 30, Memory: 100 << 10}),
+	} {
+		runMoveTest(t, func(t *testing.T, u *moveTest) {
+			u.Publish(u.q, 20_000)
+			change(u.mover)
+			_, err := u.mover.RelocateQueues(t.Context(), []entry.QueueID{u.q.ID}, u.to)
+			if !errors.Is(err, grouping.ErrNotNow) || !strings.Contains(err.Error(), want) || u.QueueByID(u.q.ID).Epoch != 0 {
+				t.Errorf("the move returned %v, want it refused with %q before its first step", err, want)
+			}
+		})
+	}
+}
+
+func TestConsumersKeepTheirTurnsAcrossAMove(t *testing.T) {
+	runMoveTest(t, func(t *testing.T, u *moveTest) {
+		served := make(chan queue.ConsumerID, 99)
+		u.Submit(u.q.Group, queue.AppendPurge(nil, u.q.ID, 3, nil))
+		for id := range queue.ConsumerID(3) {
+			consumer := queue.Consumer{ID: id + 1, Channel: queue.ChannelID(id + 1), Queue: u.q.ID, MaxUnwritten: 9}
+			u.Gateways.Get(u.q.Group).Attach(consumer, &gateway.Receiver{
+				Deliver: func([]queue.Delivery, entry.GroupID, uint32) { served <- consumer.ID },
+			}, func(error) {})
+		}
+		go u.mover.Run(t.Context())
+		for round := range 6 {
+			u.Publish(u.q, 1)
+			if got, want := <-served, queue.ConsumerID(round%3+1); got != want {
+				t.Fatalf("after %d moves, consumer %d gets the message, want consumer %d", round, got, want)
+			}
+			_, err := u.Relocator.RelocateQueues(t.Context(), []entry.QueueID{u.q.ID}, 3-u.QueueByID(u.q.ID).Group)
+			testsupport.Must(t, err)
+		}
+	})
+}
+
+func TestAMoveDoesNotRestartTheTimeOfAnUnusedQueue(t *testing.T) {
+	for _, c := range []struct{ movesAt, endsAt time.Duration }{
+		{40 * time.Second, time.Minute},
+		{59 * time.Second, 64 * time.Second}, // A use that has waited for the move must still count.
+	} {
+		runMoveTest(t, func(t *testing.T, u *moveTest) {
+			wanted := topology.Queue{Vhost: "/", Name: "unused", Durable: true, Type: "classic", Arguments: amqp.Table{"x-expires": int64(60_000)}}
+			q, _, err := u.Declarer.DeclareQueue(t.Context(), wanted)
+			testsupport.Must(t, err)
+			u.q, u.to = q, 3-q.Group
+			u.pass(c.movesAt)
+			testsupport.Must(t, u.move())
+			u.pass(c.endsAt - c.movesAt - time.Second)
+			isEarly := u.QueueByID(q.ID) == nil
+			u.pass(2 * time.Second)
+			if isLate := u.QueueByID(q.ID) != nil; isEarly || isLate {
+				t.Errorf("a queue that moves after %v ends early: %t, or late: %t; want it to end after %v", c.movesAt, isEarly, isLate, c.endsAt)
+			}
+		})
+	}
 }
 
 // A deletion takes the queue from its group first, and from the topology afterwards.

@@ -79,7 +79,7 @@ func (s *Storer) Run(ctx context.Context) {
 			s.Relocator.Logger.Warn("some queues under ha-mode are still in this broker's memory, and it tries again to mirror them", "err", err)
 		}
 		pause = min(max(2*pause, firstStorePause), maxStorePause)
-		if errors.Is(err, errAway) { // Such an attempt costs little.
+		if waitsForBroker(err) { // Such an attempt costs little.
 			pause = min(pause, spreadInterval)
 		}
 		_ = base.Sleep(ctx, pause) // The loop checks the context.
@@ -133,7 +133,7 @@ func (s *Storer) store(ctx context.Context, queues []*topology.Queue) (failure e
 		for to, ids := range base.InKeyOrder(s.destinations(part)) {
 			arrived, err := s.Relocator.RelocateQueues(ctx, ids, to)
 			switch {
-			case errors.Is(err, errAway) || ctx.Err() != nil: // The other queues would fail too.
+			case waitsForBroker(err) || ctx.Err() != nil: // The other queues would fail too.
 				return err
 			case err != nil:
 				failure = err
