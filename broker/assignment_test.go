@@ -2,10 +2,14 @@ package broker_test
 
 import (
 	"fmt"
+	"maps"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/broker"
+	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
@@ -55,4 +59,50 @@ func TestQueuesAreSpreadEvenlyOverTheGroups(t *testing.T) {
 		}
 	}
 	even(queues / groups)
+}
+
+// The cluster begins as one of an older release does, with its queues apart.
+func TestAnApplicationLivesInOneGroup(t *testing.T) {
+	bt.Long(t)
+	t.Parallel()
+	c := startFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 3 })
+	for _, name := range c.Names {
+		bt.NewClient(t, c.Brokers[name]).Declare("old-"+name, nil)
+		c.Post(name, "move", apitypes.Relocation{Vhost: "/", Queue: "old-" + name, Group: uint32(bt.GroupOf(t, c.Brokers[name], "old-"+name))}, 200)
+	}
+	c.Stop(c.Names...)
+	for name, config := range c.Configs {
+		bt.ByLoad(&config)
+		c.Configs[name] = config
+	}
+	c.Start(c.Names...)
+	b := c.Brokers["b1"]
+	b.Metadata().View(func(s *topology.State) {
+		if !s.Registry().IsPinned(s.RegisteredQueue("/", "old-b2").ID) {
+			t.Error("a queue that an operator has placed is not pinned, want it pinned after a restart too")
+		}
+	})
+	groups := func(prefix string) map[entry.GroupID]bool {
+		all := make(map[entry.GroupID]bool)
+		for _, name := range c.Names {
+			all[c.Brokers[name].Metadata().Queue("/", prefix+name).Group] = true
+		}
+		return all
+	}
+	c.Eventually("the queues to be gathered", func() bool {
+		if !b.Metadata().Members().Spreading { // A busy machine may make a move fail.
+			_ = b.Source().Admin.SpreadQueues(t.Context())
+		}
+		return len(groups("old-")) == 1
+	})
+	c.Eventually("the status to say why", func() bool {
+		moved := c.Status("b3").QueuesMoved
+		return len(moved) > 0 && strings.Contains(moved[0].Details, "the other queues of the vhost")
+	})
+	for _, name := range c.Names {
+		bt.NewClient(t, c.Brokers[name]).Declare("new-"+name, nil)
+	}
+	if got, want := groups("new-"), groups("old-"); !maps.Equal(got, want) {
+		t.Errorf("new queues are in the groups %v, want %v", got, want)
+	}
 }

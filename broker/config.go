@@ -134,6 +134,10 @@ type Config struct {
 	// Groups is the number of queue groups. Default: 1 for a standalone broker; in a cluster one for each
 	// broker, and at least 3. Once a number is given, joining brokers add no groups. The number never falls.
 	Groups int
+	// QueuePlacement is "by-load" (default) or "even". With "by-load", the queues of a vhost share a group until their
+	// load parts them. With "even", the groups get about equally many new queues, and only a command moves one.
+	// It should be the same on all brokers.
+	QueuePlacement string
 	// Copies is how many brokers have a replica of each queue. Default: 3, or all brokers if there are
 	// fewer. An existing data directory keeps its number of replicas.
 	Copies int

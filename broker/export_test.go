@@ -131,7 +131,7 @@ func StartInMemory(t testing.TB, groups int) *Broker {
 		out = os.Stderr
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	config := Config{Groups: groups, Data: t.TempDir(), Logger: logger}
+	config := Config{Groups: groups, QueuePlacement: placeEvenly, Data: t.TempDir(), Logger: logger}
 	b := newBroker(t.Context(), config.withDefaults(), tuning{})
 	b.listeners, b.endpoint, b.pause = new(listeners.Set), b.newEndpoint(nil, nil), pause.New(time.Now)
 	b.bodies = bodies.New(bodies.Config{Runtime: b.runtime(), Groups: &b.groups, Gateways: &b.gateways})

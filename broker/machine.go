@@ -21,7 +21,12 @@ type Machine struct {
 	// real network. Host names and wildcard addresses need the real resolver and interfaces.
 	Network network.Network
 	// Bus replaces the embedded NATS server.
-	Bus   backbone.Bus
+	Bus backbone.Bus
+	// CPU replaces the process's CPU time and its limit, for the decision to move queues.
+	CPU interface {
+		Used() time.Duration
+		Processors() float64
+	}
 	Scale Scale
 }
 
@@ -44,6 +49,8 @@ type Scale struct {
 	FoundingPatience time.Duration
 	// FoundingDelay is how long empty founders listen for the brokers of a former cluster.
 	FoundingDelay time.Duration
+	// QueueRest is how long the load leaves a queue in its group after a move.
+	QueueRest time.Duration
 }
 
 // files returns the file system that holds the data directory.

@@ -165,7 +165,7 @@ func (b *Broker) makeTopology(loop raftgroup.Config, state *topology.State, obse
 	b.room = b.newRoom()
 	b.metadata = metadata.New(metadata.Config{
 		LoopConfig: loop, Layout: b.layout, Boot: base.RandomID(), AckQuorum: b.config.AckQuorum, MaxTopology: max(b.config.MemoryLimit/topologyShare, leastTopology), Gateways: &b.gateways, Groups: &b.groups,
-		Moves:   &b.moves,
+		Moves: &b.moves, PlacesEvenly: b.config.QueuePlacement == placeEvenly,
 		Cluster: b.cluster, Counters: b.counters, Observer: observer, Defaults: queueargs.Defaults{DeliveryLimit: uint32(b.config.DefaultDeliveryLimit)},
 		Context: b.life.Context(), Spawn: b.life.Spawn, Logger: b.logger, MaxRetained: b.config.listeners().Protocols.MQTT.MaxRetained,
 		OnUnrecorded: droppedCounter(b.registry, "history"), Room: b.room,

@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"testing"
@@ -147,42 +146,4 @@ func TestAProducerThatIsClosedDuringAMoveIsNotDuplicated(t *testing.T) {
 	again := bt.NewProducer(t, c.Address("b1"), "p")
 	again.PublishSequences("q", 1)
 	again.ExpectSequences("q", 1)
-}
-
-func TestOnlyACommandMakesQueuesMove(t *testing.T) {
-	t.Parallel()
-	c, b := startWithGroups(t, 1)
-	client := bt.NewClient(t, b)
-	const queues = 14
-	for i := range queues {
-		client.Declare(fmt.Sprint("q", i), nil)
-	}
-	bt.Must(t, b.Source().Admin.Resize(t.Context(), 0, 2))
-	c.Eventually("the queues to be spread", func() (done bool) {
-		b.Metadata().View(func(s *topology.State) { done = !s.Members().Spreading && len(s.Registry().Relocating()) == 0 })
-		return done
-	})
-	var kept []*topology.Queue
-	for i := range queues {
-		if q := b.Metadata().Queue("/", fmt.Sprint("q", i)); q.Group == 1 {
-			kept = append(kept, q)
-		} else {
-			bt.ValueOf[int](t)(client.QueueDelete(q.Name, false, false, false))
-		}
-	}
-	if len(kept) != queues/2 {
-		t.Fatalf("the first group has kept %d queues, want %d", len(kept), queues/2)
-	}
-	b.Metadata().Spreader.SpreadSome()
-	for _, q := range kept {
-		if now := b.Metadata().Queue("/", q.Name).Home(); now != q.Home() {
-			t.Errorf("after the deletions, queue %s is at %+v, want it to stay in its group", q.Name, now)
-		}
-	}
-	left := func() int { return b.Source().ClusterWithShares().QueuesToSpread }
-	if got := left(); got != len(kept)/2 {
-		t.Errorf("%d queues should be spread, want %d", got, len(kept)/2)
-	}
-	bt.Must(t, b.Source().Admin.SpreadQueues(t.Context()))
-	c.Eventually("the queues to be spread again", func() bool { return b.Metadata().Spreader.SpreadSome() && left() == 0 })
 }

@@ -64,6 +64,7 @@ func (b *Broker) startHTTP(set *listeners.Set, limits sockets.Shares, source *op
 		ClusterAdmin: source.Admin, Messages: source.Backlog, DryRuns: source.DryRuns, Offsets: source.Offsets, Clock: b.clock,
 		MaxSockets: limits.HTTP, Logger: b.logger, Token: access.Token, Prove: access.Prove, Ports: set.Ports(),
 		DefaultQueueType: b.config.DefaultQueueType, Started: b.life.Started, StandsBy: b.life.StandsBy,
+		Load:       newGauge(b).Report,
 		PathPrefix: prefix, SessionTime: b.config.HTTPSessionTime, HSTS: b.config.HSTS,
 		CORS:             httpserver.CORS{Origins: b.config.CORSOrigins, MaxAge: b.config.CORSMaxAge},
 		PerObjectMetrics: b.config.PrometheusPerObject, MetricsNeedLogin: b.config.PrometheusLogin,

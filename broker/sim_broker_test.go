@@ -161,7 +161,7 @@ func (p *simProcess) open() error {
 	}
 	b := newBroker(context.Background(), Config{
 		Name: p.of.name, Data: simData, Cluster: names, Groups: s.plan.groups, Copies: s.plan.replicas, AckQuorum: s.plan.usual,
-		PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
+		QueuePlacement: placeEvenly, PublishTimeout: s.plan.timeout, Clock: time.Now, Logger: s.logger.With("broker", p.of.name),
 		Founders: foundersMajority, // This simulation has no founding. The rule only gives a list of one its layout from the start.
 		Machine: Machine{Files: p.of.files, Scale: Scale{
 			CheckpointBytes: s.plan.checkpoint, RetainBytes: s.plan.keep, RetainReachableBytes: s.plan.keep,

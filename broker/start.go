@@ -201,7 +201,7 @@ func (b *Broker) serve(set *listeners.Set, limits sockets.Shares) error {
 	b.life.Spawn(b.watchLog)
 	b.life.Run(b.newPartitionWatch().run)
 	b.life.Spawn(b.metadata.Reconciler.Sweep)
-	b.life.Spawn(b.metadata.Spreader.Spread)
+	b.startSpreading()
 	b.life.Spawn(func() { b.member.ChooseGroups(b.config.Groups) })
 	b.life.SetReady()
 	events{b}.catchUp()

@@ -252,6 +252,9 @@ data: /var/lib/mirrormq
 #copies: 3
 #groups: 3
 
+# by-load keeps a vhost's queues in one group until their load parts them. even spreads new queues by number.
+#queue-placement: by-load
+
 # This broker's failure domain. Each queue's replicas are spread over the zones.
 #zone: eu-west-1a
 

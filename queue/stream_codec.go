@@ -97,6 +97,9 @@ func readPublished(r *varint.Reader) (p chunks.Published) {
 	return p
 }
 
+// AppendedBytes returns the size of the entries of an op Append or AppendClaimed.
+func (o *Op) AppendedBytes() int { return len(o.published) }
+
 // eachPublished yields the entries of an op Append.
 func (o *Op) eachPublished(yield func(chunks.Published) bool) {
 	r := varint.NewReader(o.published)

@@ -11,6 +11,10 @@ import (
 // startTime is enough for a cluster of RabbitMQ on a busy machine.
 const startTime = 5 * time.Minute
 
+// EvenPlacement is the variable with which the tests' brokers put queues into different groups, and never move them by
+// themselves. Unlike the flag, which overrides it, older releases ignore it.
+const EvenPlacement = "MIRRORMQ_QUEUE_PLACEMENT=even"
+
 // Start starts a broker of any program as a process. It is killed when the test ends. To start a broker again on its
 // data, pass its Program and Config.
 func Start(t testing.TB, program launch.Program, config launch.Config) *launch.Broker {
@@ -23,6 +27,7 @@ func StartCluster(t testing.TB, program launch.Program, config launch.Config, n 
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), startTime)
 	defer cancel()
+	config.Env = []string{EvenPlacement}
 	cluster, err := launch.StartCluster(ctx, program, config, n)
 	if err != nil {
 		t.Fatal(err)

@@ -21,9 +21,13 @@ const FirstGroup entry.GroupID = 1
 
 func newConfig(t testing.TB, name string) broker.Config {
 	c := broker.Config{Name: name, Data: t.TempDir(), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Fsync: "never"}
+	c.QueuePlacement = "even" // Queues then land in different groups, and only the test moves them. See ByLoad.
 	c.Logger = newLogger(t).With("at", name)
 	return c
 }
+
+// ByLoad gives a broker the placement of queues that users get by default.
+func ByLoad(c *broker.Config) { c.QueuePlacement = "" }
 
 // StartBroker starts a standalone broker with an empty directory, and returns it with its AMQP address.
 func StartBroker(t testing.TB, change ...func(*broker.Config)) (*broker.Broker, string) {

@@ -15,20 +15,26 @@ import (
 )
 
 // countedLoad publishes bursts of messages to a fanout exchange, each at a random broker, and waits for their confirms.
-// The exchange reaches one queue in each group, and each queue has a consumer at each broker.
+// The exchange reaches as many queues as there are groups, and each queue has a consumer at each broker.
 type countedLoad struct {
 	brokers, groups int
 	bursts          int
 	messages, size  int           // of a burst, which must fit into a socket's window
 	gap             time.Duration // from the start of one burst to that of the next
 	prefetch        int
+	isApart         bool // each queue is in another group; otherwise they have the default placement
 }
 
 // count returns the costs of one burst with its gap.
 func (l countedLoad) count(t *testing.T) (c costs) {
 	p := plan{
 		founders: l.brokers, groups: l.groups, publishTimeout: 30 * time.Second, syncTime: 300 * time.Microsecond,
-		configure: func(c *broker.Config) { c.Machine.Scale = broker.Scale{} },
+		configure: func(c *broker.Config) {
+			c.Machine.Scale = broker.Scale{}
+			if !l.isApart {
+				c.QueuePlacement = ""
+			}
+		},
 	}
 	playScene(t, 1, p, func(r *run) {
 		r.playPhases(r.prepare, func() error {
@@ -60,7 +66,14 @@ func (l countedLoad) connect(r *run) (publishers []*amqp091.Channel, err error) 
 		}
 		publishers = append(publishers, channel)
 	}
-	return publishers, r.subscribeInEachGroup(publishers[0], l.prefetch)
+	if l.isApart {
+		return publishers, r.subscribeInEachGroup(publishers[0], l.prefetch)
+	}
+	for i := range l.groups {
+		name := fmt.Sprint("counted-", i)
+		err = errors.Join(err, r.Declare(name, nil), r.subscribe(publishers[0], name, l.prefetch))
+	}
+	return publishers, err
 }
 
 func (l countedLoad) publish(r *run, publishers []*amqp091.Channel, bursts int) error {
@@ -100,7 +113,7 @@ func (r *run) openChannelAt(h *host) (*amqp091.Channel, error) {
 	return connection.Channel()
 }
 
-// subscribeInEachGroup binds one queue of each group to amq.fanout, and gives it a consumer at each broker.
+// subscribeInEachGroup subscribes one queue of each group.
 func (r *run) subscribeInEachGroup(channel *amqp091.Channel, prefetch int) error {
 	used := make(map[int]bool)
 	for i := 0; len(used) < r.plan.groups; i++ {
@@ -113,15 +126,20 @@ func (r *run) subscribeInEachGroup(channel *amqp091.Channel, prefetch int) error
 			continue
 		}
 		used[queue.Group] = true
-		err := channel.QueueBind(name, "", "amq.fanout", false, nil)
-		for _, h := range r.hosts {
-			err = errors.Join(err, r.ackAll(h, name, prefetch))
-		}
-		if err != nil {
+		if err := r.subscribe(channel, name, prefetch); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// subscribe binds a queue to amq.fanout, and gives it a consumer at each broker.
+func (r *run) subscribe(channel *amqp091.Channel, queue string, prefetch int) error {
+	err := channel.QueueBind(queue, "", "amq.fanout", false, nil)
+	for _, h := range r.hosts {
+		err = errors.Join(err, r.ackAll(h, queue, prefetch))
+	}
+	return err
 }
 
 func (r *run) ackAll(at *host, queue string, prefetch int) error {

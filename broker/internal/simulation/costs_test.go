@@ -56,6 +56,13 @@ var costCases = []costCase{
 		share: 0.02, slack: 0.25,
 	},
 	{
+		name: "an event for three groups",
+		count: countedLoad{
+			brokers: 3, groups: 3, bursts: 300, messages: 1, size: 600, gap: 10 * time.Millisecond, prefetch: 20, isApart: true,
+		}.count,
+		share: 0.02, slack: 0.25,
+	},
+	{
 		name:  "a burst of a hundred messages",
 		count: countedLoad{brokers: 3, groups: 1, bursts: 60, messages: 100, size: 100, gap: 10 * time.Millisecond, prefetch: 200}.count,
 		share: 0.1, slack: 0.5,

@@ -39,7 +39,8 @@ type host struct {
 	wallClock  atomic.Int64 // how far the wall clock is ahead of the process's own
 	slowness   atomic.Int64 // added to each sync
 	syncs      atomic.Int64 // counts the syncs of all files
-	leaves     atomic.Bool  // an operator has asked to remove the broker
+	processor  processor
+	leaves     atomic.Bool // an operator has asked to remove the broker
 	removed    atomic.Bool
 	wasSick    atomic.Bool  // the broker has judged itself sick or stalled
 	standsBy   atomic.Bool  // the broker is a standby, or joins as one
@@ -240,10 +241,11 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		STOMP: h.Address(stage.STOMP), WebSTOMP: h.Address(stage.WebSTOMP),
 		MQTT: h.Address(stage.MQTT), WebMQTT: h.Address(stage.WebMQTT),
 		Heartbeat: 10 * time.Second, DiskFreeLimit: diskFreeLimit, EventExchange: r.plan.observed,
-		MemoryLimit: 1 << 40, // All brokers share the memory of the test's process.
-		Clock:       func() time.Time { return time.Now().Add(time.Duration(h.wallClock.Load())) },
-		Logger:      r.loggerFor(h, p),
-		Machine:     broker.Machine{Files: watchedFiles{mount, h}, Network: p, Bus: r.bus.For(p), Scale: small},
+		MemoryLimit:    1 << 40, // All brokers share the memory of the test's process.
+		Clock:          func() time.Time { return time.Now().Add(time.Duration(h.wallClock.Load())) },
+		Logger:         r.loggerFor(h, p),
+		Machine:        broker.Machine{Files: watchedFiles{mount, h}, Network: p, Bus: r.bus.For(p), CPU: &h.processor, Scale: small},
+		QueuePlacement: "even", // Routes and dead letters then cross groups.
 	}
 	if r.plan.configure != nil {
 		r.plan.configure(&c)

@@ -61,14 +61,15 @@ func (r *run) keepMovingQueues() {
 	}
 }
 
-// addGroup makes the cluster move queues to a new group. Groups that grow by themselves need only the moves.
+// addGroup moves a queue to a new group, and then has all queues placed anew. A broker that joins may add that group.
 func (b *blow) addGroup() {
-	if b.plan.grows && b.plan.joiners > 0 {
-		b.note("an operator asks to spread the queues")
-		b.send(b.peer, "spread", stage.Object{})
-	} else {
+	if !b.plan.grows || b.plan.joiners == 0 {
 		b.request("settings", stage.Object{"groups": b.plan.groups + 1})
 	}
+	queue := oneOf(b.random, b.Queues...)
+	b.note("an operator asks to move %s to the new group, and to place the queues anew", queue.Name)
+	b.send(b.peer, "move", stage.Object{"vhost": "/", "queue": queue.Name, "group": b.plan.groups + 1})
+	b.send(b.peer, "spread", stage.Object{})
 }
 
 func (b *blow) transferLeadership() {

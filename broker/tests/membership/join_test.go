@@ -55,8 +55,10 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	for g := range entry.GroupID(groups) {
 		awaitPreferredLeader(c, bt.FirstGroup+g)
 	}
-	if got := c.Status("b1").QueuesToSpread; got != queues-1 {
-		t.Fatalf("%d queues should be spread, want %d: all are still in one group", got, queues-1)
+	for q := range queues {
+		if got := bt.GroupOf(t, c.Brokers["b1"], fmt.Sprint("q", q)); got != bt.FirstGroup {
+			t.Fatalf("queue %d is in group %d, want all still in the first group", q, got)
+		}
 	}
 	c.Stop("b4", "b5")
 	c.Start("b4", "b5")

@@ -29,7 +29,7 @@ type deadLetterBench struct {
 
 func newDeadLetterBench(b *testing.B) *deadLetterBench {
 	u := &deadLetterBench{B: b}
-	started, err := broker.Start(b.Context(), broker.Config{Name: "b1", Data: b.TempDir(), AMQP: "127.0.0.1:0", HTTP: "-", Groups: 2})
+	started, err := broker.Start(b.Context(), broker.Config{Name: "b1", Data: b.TempDir(), AMQP: "127.0.0.1:0", HTTP: "-", Groups: 2, QueuePlacement: "even"})
 	bt.Must(u, err)
 	b.Cleanup(func() { bt.Must(u, started.Stop(context.Background())) })
 	u.address = started.AMQPAddr().String()

@@ -123,7 +123,7 @@ func TestBehaviourPrioritiesOfDeadLetters(t *testing.T) {
 func TestPrioritiesOutliveARestart(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	b, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "-", Groups: 2})
+	b, err := broker.Start(t.Context(), broker.Config{Name: "b1", Data: data, AMQP: "127.0.0.1:0", HTTP: "-", Groups: 2, QueuePlacement: "even"})
 	bt.Must(t, err)
 	c := bt.NewClient(t, b)
 	c.Declare("q", amqp091.Table{"x-max-priority": int32(3)})

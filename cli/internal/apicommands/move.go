@@ -39,8 +39,8 @@ Examples:
 			Action: placeGroup,
 		}, {
 			Name: "queue", Usage: "move a queue to another group", ArgsUsage: "QUEUE GROUP",
-			Description: `A queue stays in its group until a command moves it. Use this to separate a
-busy queue from others. Its messages are first copied, while clients keep working.
+			Description: `The queue then stays in that group, whatever its load, until you run
+mirrormq move queues. Its messages are first copied, while clients keep working.
 Clients then pause briefly, and go on in the new group. All brokers must be running.
 To cancel the copying, move the queue to its present group.
 mirrormq queue list --columns name,group shows each queue's group, and the line
@@ -51,11 +51,12 @@ Example:
 			Flags:  api.SlowFlags(changeTime, &cli.StringFlag{Name: "vhost", Value: "/", Usage: "the queue's `VHOST`"}),
 			Action: relocateQueue,
 		}, {
-			Name: "queues", Usage: "spread the queues evenly over the groups",
-			Description: `Use this after brokers have joined: their groups get only new queues. mirrormq status
-says when it would help. The clients of a moving queue pause briefly. All brokers
-must be running. The command ends when the new groups serve the queues. If you
-interrupt the command, the queues keep moving.
+			Name: "queues", Usage: "place all queues anew, by their vhosts and their load",
+			Description: `The brokers measure their load. They then part busy queues, and gather the other
+queues of each vhost in one group. That can undo your own moves. Use this after an
+upgrade, or when a load has ended for good. The clients of a moving queue pause
+briefly. All brokers must be running, without an alarm. If you interrupt the
+command, the queues keep moving.
 
 Example:
    mirrormq move queues`,

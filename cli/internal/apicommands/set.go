@@ -33,8 +33,8 @@ Examples:
 			},
 			{
 				Name: "groups", Usage: "spread queues over N groups", ArgsUsage: "N",
-				Description: `The command ends when the added groups exist. Queues then move to them until all are
-even, which mirrormq status shows. The number of groups can only grow. After this
+				Description: `The command ends when the added groups exist. Queues move to them when their load
+calls for it. The number of groups can only grow. After this
 command, brokers that join add no groups.
 
 Examples:

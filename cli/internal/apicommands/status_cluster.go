@@ -60,6 +60,9 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 	for _, line := range waits(v) {
 		p.Line("Waiting      %s", line)
 	}
+	for _, m := range v.QueuesMoved {
+		p.Line("Moved        %s ago: %s in %s, %s", ago(now, m.Time), ui.Visible(m.Queues), ui.Visible(m.Vhost), m.Details)
+	}
 	if advice := capacityAdvice(v); advice != "" {
 		p.Line("Capacity     %s", advice)
 	}

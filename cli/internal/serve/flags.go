@@ -179,6 +179,10 @@ func linkFlags() []cli.Flag {
 func placementFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.IntFlag{Name: "groups", EnvVars: envName("groups"), Usage: "queue groups: `N` replicated logs that queues are spread over", DefaultText: "1 alone; in a cluster one for each broker, and at least 3"},
+		&cli.StringFlag{
+			Name: "queue-placement", EnvVars: envName("queue-placement"), Value: "by-load",
+			Usage: "`HOW` queues get their groups: by-load (together, until their load parts them) or even (by number, and only commands move them); give each broker the same value",
+		},
 		&cli.IntFlag{Name: "copies", EnvVars: envName("copies"), Usage: "keep each queue on `N` brokers of the cluster", DefaultText: "3, all brokers if there are fewer, or the stored number"},
 		&cli.BoolFlag{Name: "standby", EnvVars: envName("standby"), Usage: "with --join: become a standby at another site, which has a replica of everything and serves no clients"},
 		&cli.StringFlag{Name: "zone", EnvVars: envName("zone"), Usage: "`NAME` of this broker's failure domain; each queue's replicas are spread over the zones"},
@@ -286,8 +290,8 @@ func flagsConfig(c *cli.Context) (broker.Config, error) {
 		TLSCert: c.String("tls-cert"), TLSKey: c.String("tls-key"), TLSClientCA: c.String("tls-client-ca"),
 		ClusterTLSCert: c.String("cluster-tls-cert"), ClusterTLSKey: c.String("cluster-tls-key"), ClusterTLSCA: c.String("cluster-tls-ca"),
 		Fsync: cmdline.Keyword(c, "fsync"), FsyncInterval: c.Duration("fsync-interval"), AckQuorum: cmdline.Keyword(c, "ack-quorum"),
-		ConsumerTimeout: c.Duration("consumer-timeout"),
-		Groups:          c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
+		ConsumerTimeout: c.Duration("consumer-timeout"), QueuePlacement: cmdline.Keyword(c, "queue-placement"),
+		Groups: c.Int("groups"), Copies: c.Int("copies"), Heartbeat: c.Duration("heartbeat"), ChannelMax: c.Int("channel-max"), MaxConnections: c.Int("max-connections"),
 		LoadDefinitions: c.String("load-definitions"), LinkTLS: c.String("link-tls"),
 		Backbone: c.String("backbone"), NATS: c.String("nats"), NATSCreds: c.String("nats-creds"), NATSNKey: c.String("nats-nkey"),
 		PublishTimeout: c.Duration("publish-timeout"), CommitDelay: c.Duration("commit-delay"),

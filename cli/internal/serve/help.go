@@ -13,7 +13,8 @@ var Help = help.Layout{
 		{Title: "Listeners", Flags: []string{"amqp", "http", "prometheus", "prometheus-per-object", "prometheus-login", "advertise-amqp"}},
 		{Title: "Cluster", Flags: []string{
 			"cluster", "founders", "join", "discover", "cluster-size", "cluster-name",
-			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "zone", "standby", "nats", "nats-creds", "nats-nkey",
+			"cluster-secret-file", "cluster-secret", "backbone", "copies", "groups", "queue-placement", "zone", "standby",
+			"nats", "nats-creds", "nats-nkey",
 		}},
 		{Title: "Network partitions", Flags: []string{"pause-minority", "memory-queue-grace", "unacked-grace"}},
 		{Title: "First user and vhost", Flags: []string{

@@ -81,6 +81,8 @@ type Config struct {
 	Settings string
 	// Args are added to the broker's command line.
 	Args []string
+	// Env is added to MirrorMQ's environment.
+	Env []string
 	// Enter, if set, returns a command that runs the broker, such as one that sets limits. It is called
 	// once for each broker, in order.
 	Enter func() []string

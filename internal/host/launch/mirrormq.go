@@ -51,7 +51,9 @@ func (m MirrorMQ) command(path string, c Config) (*exec.Cmd, error) {
 	if c.Stream {
 		args = append(args, "--stream", c.StreamAddress())
 	}
-	return exec.Command(path, Override(append(args, c.Args...)...)...), nil
+	cmd := exec.Command(path, Override(append(args, c.Args...)...)...)
+	cmd.Env = append(cmd.Environ(), c.Env...)
+	return cmd, nil
 }
 
 // ready asks /readyz, which answers 200 once clients are served.

@@ -1,7 +1,15 @@
-// Package machine reports the memory, disk space and file descriptors available to a broker.
+// Package machine reports the processors, memory, disk space and file descriptors available to a broker.
 package machine
 
-import "github.com/KimMachineGun/automemlimit/memlimit"
+import (
+	"runtime"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+// Processors returns how much CPU time the process may use in a second. Go's own number follows a control group's
+// limit too, but rounds it up to at least 2. It reads the limits anew at each call.
+func Processors() float64 { return min(float64(runtime.GOMAXPROCS(0)), cpuQuota("/proc")) }
 
 // Memory returns the available memory in bytes, or 0 if unknown. That is the machine's memory or
 // GroupLimit, whichever is less. It reads the limits anew at each call.

@@ -14,7 +14,7 @@ import (
 // throttleLimit returns the lowest memory.high of the process's control group and its ancestors. Package memlimit reads
 // only memory.max. The argument is the directory of the file system proc.
 func throttleLimit(proc string) (uint64, error) {
-	dirs, err := groupDirectories(proc)
+	dirs, err := groupDirectories(proc, "")
 	if err != nil {
 		return 0, err
 	}
@@ -31,8 +31,9 @@ func throttleLimit(proc string) (uint64, error) {
 	return slices.Min(limits), nil
 }
 
-// groupDirectories returns the directories of the process's group of cgroup v2, and of its ancestors that are mounted.
-func groupDirectories(proc string) (dirs []string, _ error) {
+// groupDirectories returns the directories of the process's control group, and of its ancestors that are mounted. The
+// controller selects a hierarchy of cgroup v1, and "" selects cgroup v2.
+func groupDirectories(proc, controller string) (dirs []string, _ error) {
 	system, err := procfs.NewFS(proc)
 	if err != nil {
 		return nil, err
@@ -42,14 +43,18 @@ func groupDirectories(proc string) (dirs []string, _ error) {
 		return nil, err
 	}
 	groups, err := self.Cgroups()
-	unified := slices.IndexFunc(groups, func(g procfs.Cgroup) bool { return g.HierarchyID == 0 })
-	if unified < 0 {
+	own := slices.IndexFunc(groups, func(g procfs.Cgroup) bool {
+		return (controller == "" && g.HierarchyID == 0) || slices.Contains(g.Controllers, controller)
+	})
+	if own < 0 {
 		return nil, err
 	}
 	mounts, err := self.MountInfo()
 	for _, m := range mounts {
-		below, unrelated := filepath.Rel(m.Root, groups[unified].Path)
-		if m.FSType != "cgroup2" || unrelated != nil || !filepath.IsLocal(below) {
+		below, unrelated := filepath.Rel(m.Root, groups[own].Path)
+		_, hasController := m.SuperOptions[controller]
+		isHierarchy := (controller == "" && m.FSType == "cgroup2") || (m.FSType == "cgroup" && hasController)
+		if !isHierarchy || unrelated != nil || !filepath.IsLocal(below) {
 			continue
 		}
 		for ; below != "."; below = filepath.Dir(below) {

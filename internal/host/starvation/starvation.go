@@ -62,6 +62,17 @@ type Detector struct {
 // concurrent use.
 func New() *Detector { return &Detector{threads: ownThreads} }
 
+// Watch returns a function that reports whether this process has been starved since the call of Watch.
+func Watch() func() bool {
+	s := New()
+	s.sample(time.Now())
+	return func() bool {
+		now := time.Now()
+		s.sample(now)
+		return now.Before(s.until)
+	}
+}
+
 // Look reports whether the process counts as starved. The parameter late says how overdue this call is.
 func (s *Detector) Look(now time.Time, late time.Duration) bool {
 	if (late >= lateLook && !now.Before(s.until)) || now.Sub(s.sampledAt) >= sampleEvery {

@@ -24,8 +24,10 @@ type Cluster struct {
 	RebalancesLeft int `json:"moves_left"`
 	// QueuesRelocating counts the queues that are moving to another group.
 	QueuesRelocating int `json:"queues_moving"`
-	// QueuesToSpread counts the queues that must change groups to make the groups even. Spreading is set while the
-	// cluster relocates them. At other times, a small imbalance is reported as 0.
+	// QueuesMoved lists the latest moves that the cluster has chosen, newest first.
+	QueuesMoved []MovedQueues `json:"queues_moved,omitempty"`
+	// QueuesToSpread counts the queues that were declared apart from the others of their vhost. Spreading is set while
+	// the cluster places the queues anew.
 	QueuesToSpread int  `json:"queues_to_spread,omitempty"`
 	Spreading      bool `json:"spreading,omitempty"`
 	// GroupsBy is "cluster" if the number of groups grows with the number of brokers, and "operator" if an operator
@@ -43,6 +45,14 @@ type Cluster struct {
 
 	ClusterName string `json:"-"`
 	ID          uint64 `json:"-"` // chosen at random when the cluster was created
+}
+
+// MovedQueues describes a move of some queues, in words for people.
+type MovedQueues struct {
+	Time    time.Time `json:"time"`
+	Vhost   string    `json:"vhost"`
+	Queues  string    `json:"queues"`
+	Details string    `json:"details"` // the groups, and the reason
 }
 
 // PermanentID returns the ID in the form that RabbitMQ's tools show.

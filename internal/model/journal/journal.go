@@ -134,6 +134,18 @@ func (j *Journal) After(id uint64) iter.Seq[Entry] {
 	}
 }
 
+// OnShelf yields the entries of one shelf, newest first.
+func (j *Journal) OnShelf(shelf Shelf) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for _, encoded := range slices.Backward(j.entries[shelf]) {
+			r := varint.NewReader(encoded)
+			if !yield(ParseEntry(&r)) {
+				return
+			}
+		}
+	}
+}
+
 func newestID(shelf [][]byte) (id uint64) {
 	if len(shelf) > 0 {
 		id, _ = binary.Uvarint(shelf[len(shelf)-1][1:])

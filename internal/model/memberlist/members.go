@@ -31,8 +31,7 @@ type Members struct {
 	Brokers []Member `json:"brokers"`
 	// Groups is indexed by entry.GroupID. The first element is the group that stores the topology.
 	Groups []Placement `json:"groups"`
-	// Spreading is set while the cluster relocates queues to spread them evenly over all groups. An operator starts
-	// that by adding groups, or by a command.
+	// Spreading is set from an operator's order to place the queues anew until the cluster has done so.
 	Spreading bool `json:"spreading,omitempty"`
 	// GroupsBy says who chooses the number of groups. While it is empty, the cluster adds no groups by itself.
 	GroupsBy Chooser `json:"groups_by,omitempty"`

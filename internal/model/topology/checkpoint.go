@@ -103,6 +103,9 @@ func (s *State) checkpointTopology(w *checkpointWriter) {
 	for _, q := range queues {
 		w.recordChecked(AppendDeclareQueue(w.op, q))
 		q.checkpointHome(w) // the state of the queue's relocation, if any
+		if s.registry.IsPinned(q.ID) {
+			w.record(AppendPinQueue(w.op, q.ID))
+		}
 	}
 	s.vhosts.checkpointBindings(w, names, queues)
 	checkpointUsers(w, &s.users)

@@ -27,7 +27,7 @@ const (
 type Event struct {
 	Kind, Vhost, Name string
 	// Object is nil, *Queue, *Exchange, Binding, Vhost, Tags, Permission, TopicPermission, Policy, QueuePolicy,
-	// Parameter or Limits. It never holds a password's hash.
+	// Parameter or Limits, or the headers of an event that no op causes. It never holds a password's hash.
 	Object any
 	By     journal.Author
 }

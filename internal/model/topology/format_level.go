@@ -52,6 +52,9 @@ const MoveLevel = 7
 // StoreLevel is the format level from which a queue may move from a broker's memory to a replicated group.
 const StoreLevel = 8
 
+// PinLevel is the format level from which the load moves queues, unless they are pinned: see AppendPinQueue.
+const PinLevel = 8
+
 // RisingOffsetLevel is the format level from which a named reader's offset may have queue.KnownTurn.OnlyRises.
 const RisingOffsetLevel = 8
 

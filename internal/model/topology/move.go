@@ -102,3 +102,29 @@ func (m Move) allows(step relocateQueue, formatLevel uint64) bool {
 	}
 	return step.to == settledIn(step.from.Group) || step.to == Home{Group: step.from.Group, Next: m.To}
 }
+
+// AppendPinQueue records that an operator has chosen a queue's group, so that the load doesn't move the queue.
+// REQUIRES: PinLevel.
+func AppendPinQueue(dst []byte, id entry.QueueID) []byte {
+	return binary.LittleEndian.AppendUint64(append(dst, byte(opPinQueue)), uint64(id))
+}
+
+// AppendUnpinQueues undoes AppendPinQueue for all queues. REQUIRES: PinLevel.
+func AppendUnpinQueues(dst []byte) []byte { return append(dst, byte(opUnpinQueues)) }
+
+type pinQueue struct{ id entry.QueueID }
+
+func (o pinQueue) apply(s *State, _ *Effects) OpResult {
+	if s.registry.byID[o.id] == nil {
+		return OpResult{Code: Missing}
+	}
+	s.registry.pinned[o.id] = true
+	return OpResult{}
+}
+
+type unpinQueues struct{}
+
+func (unpinQueues) apply(s *State, _ *Effects) OpResult {
+	clear(s.registry.pinned)
+	return OpResult{}
+}

@@ -160,3 +160,24 @@ func TestSomeQueuesStayInMemory(t *testing.T) {
 		t.Errorf("a checkpoint gives the subscription's queue the mirroring %d, want Unmirrored", got)
 	}
 }
+
+func TestAPinOutlastsAMoveAndACheckpoint(t *testing.T) {
+	d, q := queueAfter(t, PinLevel, "begin")
+	d.do(AppendPinQueue(nil, q.ID))
+	for _, step := range []string{"hold", "hand over", "finish"} {
+		q = d.do(moveSteps[step](q, q.Epoch)).Queue
+	}
+	var checkpoint strings.Builder
+	testsupport.Must(t, d.state.Checkpoint(&checkpoint))
+	restored, err := Restore(strings.NewReader(checkpoint.String()))
+	testsupport.Must(t, err)
+	r := restored.Registry()
+	if !r.IsPinned(q.ID) || r.VhostQueuesIn(q.Vhost, 1) != 0 || r.VhostQueuesIn(q.Vhost, 2) != 1 {
+		t.Errorf("the restored registry has the pins %v and the counts %v, want the queue pinned in group 2", r.pinned, r.ofVhost)
+	}
+	d.do(AppendUnpinQueues(nil))
+	d.expectCode(AppendPinQueue(nil, q.ID+1), Missing)
+	if d.state.Registry().HasPins() {
+		t.Error("a queue is still pinned, want none")
+	}
+}

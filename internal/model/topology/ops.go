@@ -81,6 +81,8 @@ const (
 	opSetMove            opCode = 68
 	opDeleteLostQueue    opCode = 69
 	opChangeOverrides    opCode = 70
+	opPinQueue           opCode = 71
+	opUnpinQueues        opCode = 72
 )
 
 // op is one change, decoded.
@@ -156,6 +158,10 @@ func parseRemainingOp(code opCode, r *varint.Reader) op {
 	switch code {
 	case opDeleteSharedQueue:
 		return deleteSharedQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}
+	case opPinQueue:
+		return pinQueue{entry.QueueID(r.Uint64())}
+	case opUnpinQueues:
+		return unpinQueues{}
 	case opDeleteLostQueue:
 		return deleteLostQueue{deleteQueue{vhost: r.Text(), name: r.Text(), id: entry.QueueID(r.Uint64())}}
 	case opPutPolicy:

@@ -13,9 +13,16 @@ type Registry struct {
 	byID       map[entry.QueueID]*Queue
 	owned      map[string]map[entry.QueueID]*Queue // the exclusive queues, by owner
 	relocating map[entry.QueueID]*Queue
-	inGroup    map[entry.GroupID]int // the number of queues in each group
-	streamsIn  map[entry.GroupID]int // like inGroup, for streams alone
-	ordinal    uint64                // the Queue.ordinal of the most recently declared queue
+	inGroup    map[entry.GroupID]int  // the number of queues in each group
+	streamsIn  map[entry.GroupID]int  // like inGroup, for streams alone
+	ofVhost    map[vhostGroup]int     // like inGroup, for each vhost, and without the streams
+	pinned     map[entry.QueueID]bool // see AppendPinQueue
+	ordinal    uint64                 // the Queue.ordinal of the most recently declared queue
+}
+
+type vhostGroup struct {
+	vhost string
+	group entry.GroupID
 }
 
 func newRegistry() Registry {
@@ -25,6 +32,8 @@ func newRegistry() Registry {
 		relocating: make(map[entry.QueueID]*Queue),
 		inGroup:    make(map[entry.GroupID]int),
 		streamsIn:  make(map[entry.GroupID]int),
+		ofVhost:    make(map[vhostGroup]int),
+		pinned:     make(map[entry.QueueID]bool),
 	}
 }
 
@@ -61,6 +70,7 @@ func (r *Registry) replace(old, q *Queue) {
 func (r *Registry) forget(q *Queue) {
 	delete(r.byID, q.ID)
 	delete(r.relocating, q.ID)
+	delete(r.pinned, q.ID)
 	r.countInGroup(q, -1)
 	delete(r.owned[q.Owner], q.ID)
 	if len(r.owned[q.Owner]) == 0 {
@@ -70,15 +80,18 @@ func (r *Registry) forget(q *Queue) {
 
 // countInGroup adds n to the counts of a queue's group.
 func (r *Registry) countInGroup(q *Queue, n int) {
-	add := func(counts map[entry.GroupID]int) {
-		counts[q.Group] += n
-		if counts[q.Group] == 0 {
-			delete(counts, q.Group)
-		}
-	}
-	add(r.inGroup)
+	addToCount(r.inGroup, q.Group, n)
 	if q.IsStream() {
-		add(r.streamsIn)
+		addToCount(r.streamsIn, q.Group, n)
+	} else {
+		addToCount(r.ofVhost, vhostGroup{q.Vhost, q.Group}, n)
+	}
+}
+
+func addToCount[K comparable](counts map[K]int, key K, n int) {
+	counts[key] += n
+	if counts[key] == 0 {
+		delete(counts, key)
 	}
 }
 
@@ -90,6 +103,17 @@ func (r *Registry) QueuesIn(g entry.GroupID) int { return r.inGroup[g] }
 
 // StreamsIn returns the number of streams in a group.
 func (r *Registry) StreamsIn(g entry.GroupID) int { return r.streamsIn[g] }
+
+// VhostQueuesIn returns the number of a vhost's queues in a group, without the streams.
+func (r *Registry) VhostQueuesIn(vhost string, g entry.GroupID) int {
+	return r.ofVhost[vhostGroup{vhost, g}]
+}
+
+// IsPinned reports whether an operator has chosen a queue's group.
+func (r *Registry) IsPinned(q entry.QueueID) bool { return r.pinned[q] }
+
+// HasPins reports whether any queue is pinned.
+func (r *Registry) HasPins() bool { return len(r.pinned) > 0 }
 
 // All lists the queues of all vhosts in the order of their declaration.
 // O(n log n).

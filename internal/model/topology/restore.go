@@ -102,7 +102,7 @@ func (s *State) restoreRecord(kind opCode, b []byte, fx *Effects) error {
 		opPutUser, opPutHashedUser, opPutPermission, opPutTopicPermission, opKeepSessionKey, opRaiseSessionEpoch,
 		opRaiseFormatLevel, opRequireFormatLevel, opForgetTransient, opRaiseRepairEpoch, opPutMembers, opSetAdmission,
 		opPutParameter, opPutOwnedParameter, opAssignLink, opWithdrawBroker, opSwapMigration, opPutMigrationValue,
-		opChangeSession, opRetain, opSetTopicKeys, opNoteDefinitions, opJournal:
+		opChangeSession, opRetain, opSetTopicKeys, opNoteDefinitions, opPinQueue, opJournal:
 		// These records are ordinary ops.
 	default:
 		return fmt.Errorf("%w: kind %d", errMalformed, kind)

@@ -50,7 +50,7 @@ func startSite(t *testing.T, f framework, flags ...string) *site {
 	if *keep != "" {
 		s.dir = filepath.Join(*keep, strings.ReplaceAll(t.Name(), "/", "-")+"-"+strconv.Itoa(os.Getpid()))
 	}
-	s.Cluster = testcluster.SetUp(t, testcluster.Config{Dir: s.dir, Brokers: 3, Args: append(flags, f.flags...)})
+	s.Cluster = testcluster.SetUp(t, testcluster.Config{Dir: s.dir, Brokers: 3, ByLoad: true, Args: append(flags, f.flags...)})
 	if f.policy != "" {
 		s.must(api(s.Brokers[0]).Call(t.Context(), http.MethodPut, "/api/policies/%2F/framework", f.policy, nil))
 	}

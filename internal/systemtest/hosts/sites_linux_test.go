@@ -103,7 +103,7 @@ func (b *siteBroker) serve(args ...string) {
 		"serve", "--name", b.name, "--data", b.data, "--amqp", b.address(5672), "--http", b.address(15672),
 		"--backbone", b.address(6222), "--cluster-secret", "the secret of two sites",
 	}, args...)...)
-	command.Env = append(os.Environ(), "MIRRORMQ_ADMIN_USER=admin", "MIRRORMQ_ADMIN_PASSWORD=secret-of-admin")
+	command.Env = append(os.Environ(), "MIRRORMQ_ADMIN_USER=admin", "MIRRORMQ_ADMIN_PASSWORD=secret-of-admin", systemtest.EvenPlacement)
 	process, err := launch.Run(command, b.data+".log")
 	testsupport.Must(b.t, err)
 	b.process = process

@@ -38,6 +38,7 @@ type Broker struct {
 	index    int
 	binary   string
 	args     []string
+	byLoad   bool // Config.ByLoad
 	user     string
 	password string
 	timeline *Timeline
@@ -77,6 +78,9 @@ func (b *Broker) launch(mayExit bool) error {
 	words := slices.Concat(b.host().Enter, []string{b.binary}, launch.Override(b.args...))
 	command := exec.Command(words[0], words[1:]...)
 	command.SysProcAttr = attributes()
+	if !b.byLoad {
+		command.Env = append(command.Environ(), systemtest.EvenPlacement)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := b.mu.process; p != nil && p.State() == nil {

@@ -29,6 +29,8 @@ type Config struct {
 	Dir     string // holds all files that the brokers write
 	Brokers int
 	Args    []string // added to each broker's command line
+	// ByLoad leaves the placement of queues at its default. Otherwise systemtest.EvenPlacement applies.
+	ByLoad bool
 	// If Alone is set, one standalone broker starts. Others can join it after POST /api/cluster/open.
 	Alone bool
 	// Direct connects the brokers without wires. A wire is a proxy in this process that normally
@@ -139,7 +141,7 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 func (c *Cluster) place(config Config, addresses []string, i int) *Broker {
 	name := fmt.Sprintf("b%d", i+1)
 	return &Broker{
-		Name: name, index: i, binary: config.Binary, timeline: c.Timeline, problem: c.problem,
+		Name: name, index: i, binary: config.Binary, byLoad: config.ByLoad, timeline: c.Timeline, problem: c.problem,
 		AMQP: addresses[0], HTTP: addresses[1], Backbone: addresses[2],
 		user: cmp.Or(config.User, "guest"), password: cmp.Or(config.Password, "guest"),
 		Data: filepath.Join(config.Dir, name), Output: filepath.Join(config.Dir, name+".log"),

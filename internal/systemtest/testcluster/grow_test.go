@@ -39,7 +39,6 @@ func TestOneBrokerGrowsUnderLoad(t *testing.T) {
 			})
 			g.phase("five brokers", func() {
 				g.grow(3, 2)
-				g.order(g.asked(), "spread", struct{}{})
 				g.spreads(4) // That needs a group that a joining broker has added.
 			})
 			g.phase("the first two brokers leave", func() {
@@ -153,9 +152,16 @@ func (g *growing) grow(replicas, brokers int) {
 	g.settles(replicas)
 }
 
-// spreads waits until the first broker's queues have the given number of leaders.
+// spreads moves the first broker's queues to the given number of groups, and waits until they have as many leaders.
 func (g *growing) spreads(want int) {
 	g.t.Helper()
+	for i, q := range g.load.config.Also {
+		move := apitypes.Relocation{Vhost: "/", Queue: q, Group: uint32((i+1)%want + 1)}
+		g.until("the move of "+q, func() bool {
+			g.wait(lookPause)
+			return g.asked().post(g.ctx, "/api/cluster/move", move) == nil
+		})
+	}
 	g.until(fmt.Sprint("the queues have ", want, " leaders"), func() bool {
 		g.wait(lookPause)
 		leaders := make(map[*Broker]bool)

@@ -19,7 +19,7 @@ import (
 // start starts three brokers, which speak all protocols.
 func start(t *testing.T) *testcluster.Cluster {
 	t.Helper()
-	return testcluster.SetUp(t, testcluster.Config{Brokers: 3, MQTT: true, STOMP: true, Stream: true})
+	return testcluster.SetUp(t, testcluster.Config{Brokers: 3, ByLoad: true, MQTT: true, STOMP: true, Stream: true})
 }
 
 // patiently returns a context that ends long after a step should have.

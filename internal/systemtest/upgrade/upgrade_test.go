@@ -168,8 +168,9 @@ func configOf(dir, name string, at time.Time) broker.Config {
 	}
 	return broker.Config{
 		Name: name, Data: filepath.Join(dir, name), AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", DiskFreeLimit: 1, Fsync: "never",
-		Clock:  func() time.Time { return at.Add(time.Since(began)) },
-		Logger: slog.New(slog.NewTextHandler(out, nil)).With("broker", name),
+		QueuePlacement: "even",
+		Clock:          func() time.Time { return at.Add(time.Since(began)) },
+		Logger:         slog.New(slog.NewTextHandler(out, nil)).With("broker", name),
 	}
 }
 

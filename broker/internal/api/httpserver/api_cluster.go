@@ -55,7 +55,7 @@ type ClusterAdmin interface {
 	// RelocateQueue relocates a queue to another group, and returns once the queue's clients use the
 	// new group.
 	RelocateQueue(ctx context.Context, vhost, queue string, group uint32) error
-	// SpreadQueues makes the cluster relocate queues until the groups are even.
+	// SpreadQueues makes the cluster place the queues anew, by their vhosts and their load.
 	SpreadQueues(ctx context.Context) error
 	// OpenCluster lets other brokers join a standalone broker.
 	OpenCluster(ctx context.Context, o apitypes.Opening) error

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/balance"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 )
 
@@ -16,6 +17,7 @@ type controlHandlers struct {
 	source  controlSource
 	peers   *peers
 	control Control
+	load    func(context.Context) balance.Report
 	// stopRefused is when checkStop last found an obstacle, or nil.
 	stopRefused atomic.Pointer[time.Time]
 }
@@ -53,8 +55,29 @@ func (s *controlHandlers) controlRoutes() []route {
 		{"broker/stop", administrating, onPost(s.stopBroker)},
 		{"broker/stop-check", administrating, onPost(s.checkStop)},
 		{"broker/stopping", monitoring, onGet(s.tellStopping)},
+		{"broker/load", administrating, onGet(s.tellLoad)},
 		{"broker/collect-garbage", administrating, onPost(collectGarbage)},
 	}
+}
+
+// tellLoad answers only other brokers: see Server.Loads.
+func (s *controlHandlers) tellLoad(w http.ResponseWriter, r *http.Request, _ []string) {
+	if checkFound(w, s.load != nil && r.Context().Value(askedKey{}) != nil) {
+		writeJSON(w, s.load(r.Context()))
+	}
+}
+
+// Loads returns the reports of the other brokers that answer. Each measures for the given time.
+func (s *Server) Loads(ctx context.Context, window time.Duration) (reports []balance.Report) {
+	source := s.config.Source
+	asked := inquiry{path: "broker/load", to: source.Others(), all: true, time: window + othersTime}
+	for _, a := range s.peers.others.askAll(ctx, source, question{Method: http.MethodGet}, asked) {
+		var report balance.Report
+		if a.decode(&report) {
+			reports = append(reports, report)
+		}
+	}
+	return reports
 }
 
 func (s *controlHandlers) clients(w http.ResponseWriter, _ *http.Request, _ []string) {

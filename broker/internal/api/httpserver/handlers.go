@@ -37,7 +37,7 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	h.backlogAPI = &backlogHandlers{local: l, source: c.Messages, peers: p}
 	h.clusterAPI = &clusterHandlers{local: l, source: c.Source, admin: c.ClusterAdmin, peers: p}
 	h.clientAPI = &clientHandlers{local: l, source: c.Source, peers: p}
-	h.controlAPI = &controlHandlers{local: l, source: c.Source, peers: p, control: c.Control}
+	h.controlAPI = &controlHandlers{local: l, source: c.Source, peers: p, control: c.Control, load: c.Load}
 	h.exchangeAPI = &exchangeHandlers{local: l, source: c.Source, peers: p}
 	h.declareAPI = &declareHandlers{local: l, source: c.Source, control: c.Control, exchangeAPI: h.exchangeAPI}
 	h.messageAPI = &messageHandlers{local: l, source: c.Source, exchangeAPI: h.exchangeAPI}

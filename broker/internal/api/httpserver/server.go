@@ -16,6 +16,7 @@ import (
 	webpage "github.com/mirrormq/mirrormq/broker/internal/api/page"
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/broker/internal/api/websession"
+	"github.com/mirrormq/mirrormq/broker/internal/node/balance"
 	"github.com/mirrormq/mirrormq/internal/host/localaccess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
@@ -63,6 +64,8 @@ type Config struct {
 	Ports map[string]int
 	// DefaultQueueType is the default queue type of vhosts that set none. "" means classic.
 	DefaultQueueType string
+	// Load measures this broker's load for another broker. It may be nil.
+	Load func(context.Context) balance.Report
 	// Started answers the startup probes. Default: no such paths.
 	Started func() error
 	// StandsBy reports whether the broker runs as a standby. It may be nil.

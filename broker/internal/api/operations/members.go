@@ -90,6 +90,9 @@ func (a *ClusterAdmin) Place(ctx context.Context, group uint32, brokers []string
 // SpreadQueues implements httpserver.ClusterAdmin.
 func (a *ClusterAdmin) SpreadQueues(ctx context.Context) error {
 	return a.changeMembers(ctx, func(m *memberlist.Members) (*memberlist.Members, error) {
+		if a.metadata.FormatLevel() < topology.PinLevel {
+			return nil, errors.New("the brokers can't measure their load until all are upgraded")
+		}
 		next := m.NextVersion()
 		next.Spreading = true
 		return next, nil
@@ -113,8 +116,10 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 	case !slices.Contains(slices.Collect(a.layout.QueueGroups()), to):
 		return apitypes.NotFound("%w", placement.ErrNoGroup)
 	case q.Group == to && q.Next == 0 && q.Move.To != 0:
+		defer a.metadata.Relocator.Pin(ctx, q.ID)
 		return refusedForNow(a.metadata.Relocator.KeepQueue(ctx, q))
 	case q.Group == to && q.Next == 0:
+		a.metadata.Relocator.Pin(ctx, q.ID)
 		return nil
 	case q.IsStream():
 		return apitypes.Refused("queue %q is a stream, which stays in its group: place group %d on other brokers instead", name, q.Group)
@@ -127,6 +132,9 @@ func (a *ClusterAdmin) RelocateQueue(ctx context.Context, vhost, name string, gr
 		return apitypes.Refused("queue %q is still moving from group %d to %d: try again when its messages have arrived", name, q.Former, q.Group)
 	}
 	moved, err := a.metadata.Relocator.RelocateQueues(ctx, []entry.QueueID{q.ID}, to)
+	if len(moved) > 0 || errors.Is(err, grouping.ErrUnderWay) {
+		a.metadata.Relocator.Pin(ctx, q.ID)
+	}
 	switch {
 	case err != nil && a.broker.Serving() != nil: // The broker has begun to stop.
 		return a.broker.Serving()

@@ -4,11 +4,16 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata"
+	"github.com/mirrormq/mirrormq/broker/internal/node/metadata/grouping"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // ClusterWithShares implements httpserver.Source. It queries the leaders of all groups concurrently.
@@ -22,7 +27,8 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 	then, steps := placement.PredictBalanced(members, reaches)
 	v.RebalancesLeft = steps
 	v.GroupsBy = string(members.GroupsBy)
-	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.Spreader.QueuesToSpread(members)
+	v.Spreading, v.QueuesToSpread = members.Spreading, s.Metadata.Assigner.Strays()
+	v.QueuesMoved = latestMoves(s.Metadata, s.Membership.Clock.Date())
 	v.Lost = s.Recovery.Advise(s.Life.Context())
 	leaders, needed := s.needed(len(members.Groups))
 	for i := range members.Brokers {
@@ -46,6 +52,24 @@ func (s *Source) ClusterWithShares() apitypes.Cluster {
 		}
 	}
 	return v
+}
+
+// latestMoves returns the last few entries of the past day about queues that the cluster has moved.
+func latestMoves(store *metadata.Store, now time.Time) (moves []apitypes.MovedQueues) {
+	const shown, period = 3, 24 * time.Hour
+	var history journal.Journal
+	store.View(func(state *topology.State) { history = state.Journal() })
+	since := now.Add(-period)
+	for e := range history.OnShelf(journal.ActionsShelf) {
+		at := time.Unix(0, e.Time)
+		if at.Before(since) || len(moves) == shown {
+			break
+		}
+		if e.Kind == grouping.MovedKind {
+			moves = append(moves, apitypes.MovedQueues{Time: at.UTC(), Vhost: e.Vhost, Queues: e.Name, Details: e.Details})
+		}
+	}
+	return moves
 }
 
 // standsInForSick reports whether a group needs a broker because another of its members sits out or is stalled. The

@@ -30,7 +30,7 @@ import (
 // Self is the name of the store's broker.
 const Self = "b1"
 
-// Store is the store of a standalone broker with the queue groups 1 and 2.
+// Store is the store of a standalone broker with the queue groups 1 and 2, which get new queues in turn.
 type Store struct {
 	*metadata.Store
 	t       *testing.T
@@ -58,8 +58,8 @@ func start(t *testing.T) *Store {
 		LoopConfig: raftgroup.Config{Logger: logger, OnFailure: func(err error) { t.Error(err) }},
 		Gateways:   &base.Table[entry.GroupID, *gateway.Client]{},
 		Groups:     &base.Table[entry.GroupID, *queuegroup.Group]{},
-		Moves:      &gateway.Moves{},
-		Layout:     layout, Boot: 100, Cluster: c, Counters: &counting.Counters{}, Observer: noObserver{},
+		Moves:      &gateway.Moves{}, PlacesEvenly: true,
+		Layout: layout, Boot: 100, Cluster: c, Counters: &counting.Counters{}, Observer: noObserver{},
 		Context: t.Context(), Spawn: spawn, Logger: logger,
 	}, topology.New())}
 	s.Loop().SetConsensus(raftgroup.NewMemoryLog())

@@ -2,6 +2,7 @@ package eventexchange
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/links"
@@ -86,6 +87,8 @@ func objectHeaders(object any) amqp.Table {
 		}
 	case topology.Vhost:
 		return amqp.Table{"description": o.Description, "tags": list(o.Tags), "default_queue_type": o.QueueType("")}
+	case amqp.Table:
+		maps.Copy(headers, o)
 	case topology.Tags:
 		return amqp.Table{"tags": list(o)}
 	case users.Permission:

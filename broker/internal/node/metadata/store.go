@@ -38,6 +38,8 @@ type Config struct {
 	Boot uint64
 	// AckQuorum is the ack quorum of queues that don't set their own.
 	AckQuorum string
+	// PlacesEvenly gives the groups about equally many new queues, instead of keeping those of a vhost together.
+	PlacesEvenly bool
 	// Defaults applies to the queues of the groups that this broker leads.
 	Defaults queueargs.Defaults
 	// MaxTopology is the topology's size limit in bytes, as measured by topology.State.Size; 0 means
@@ -95,7 +97,7 @@ type Store struct {
 	Config
 	registry.Jobs
 	Relocator *grouping.Relocator
-	Spreader  *grouping.Spreader
+	Assigner  *grouping.Assigner
 	Storer    *grouping.Storer
 	Flushes   *Flushes
 	Histories *Histories

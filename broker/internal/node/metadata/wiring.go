@@ -48,11 +48,11 @@ func (m *Store) openFreshness(runtime base.Runtime) {
 
 // openRegistry creates the jobs that declare and delete queues.
 func (m *Store) openRegistry(runtime base.Runtime) {
-	assigner := grouping.NewAssigner(m, m.Gateways, m.Layout, m.Cluster.Peers.Missing)
-	m.Storer = &grouping.Storer{Assigner: assigner, Boot: m.Boot, FormatLevel: m.FormatLevel} // openRelocations completes it.
+	m.Assigner = grouping.NewAssigner(m, m.Gateways, m.Layout, m.Cluster.Peers.Missing, m.PlacesEvenly)
+	m.Storer = &grouping.Storer{Assigner: m.Assigner, Boot: m.Boot, FormatLevel: m.FormatLevel} // openRelocations completes it.
 	m.Jobs = registry.New(registry.Config{
 		Runtime: runtime, Topology: m, Journal: m.Journal, Observer: m.Observer, Layout: m.Layout,
-		Assigner: assigner, Storer: m.Storer,
+		Assigner: m.Assigner, Storer: m.Storer,
 		Gateways: m.Gateways, Groups: m.Groups, Counters: m.Counters, Boot: m.Boot, Defaults: m.Defaults,
 		MQTTLimits: m.MQTTLimits(), AwaitRoom: m.Limits.awaitRoom, Leads: m.Leads, Room: m.Room,
 	})
@@ -76,7 +76,6 @@ func (m *Store) openRelocations(runtime base.Runtime) {
 		Spares: m.Spares, BrokersOf: m.Layout.BrokersOf,
 	}}
 	m.Storer.Relocator = m.Relocator
-	m.Spreader = &grouping.Spreader{Runtime: runtime, Topology: m, Gateways: m.Gateways, Layout: m.Layout, Relocator: m.Relocator}
 }
 
 // connectReplica gives the replica the jobs that it calls from the topology's loop.

@@ -9,8 +9,7 @@ import (
 const (
 	// maxLocalAdvantage is the highest result of localAdvantage.
 	maxLocalAdvantage = 4
-	// unevenShare is a divisor. It lets a group have a quarter more queues than the emptiest, before it counts as
-	// overloaded.
+	// unevenShare is a divisor. It lets a local group have a quarter more queues than the emptiest.
 	unevenShare = 4
 )
 
@@ -28,13 +27,7 @@ func (m *Layout) localAdvantage(emptiest int) int {
 	return min(emptiest/unevenShare, maxLocalAdvantage)
 }
 
-// IsUneven reports whether two groups' queue counts differ enough to advise moving queues. The threshold is above
-// any difference that localAdvantage causes.
-func (m *Layout) IsUneven(emptiest, fullest int) bool {
-	return fullest > emptiest+1+max(m.localAdvantage(emptiest), emptiest/unevenShare)
-}
-
-// ChooseGroup returns the group for a new queue. The locator is the queue's rule for choosing its leader.
+// ChooseGroup returns the group for a new queue that joins no others. The locator is the queue's rule for choosing its leader.
 // "client-local" selects the emptiest local group, nil does so within the limit of localAdvantage, and any other
 // value selects the emptiest of all groups.
 //

@@ -63,11 +63,7 @@ func withDefaultGroups(m *memberlist.Members, up func(number uint64) bool) *memb
 			working++
 		}
 	}
-	next := WithGroups(m, defaultGroups(working), up)
-	if next != nil {
-		next.Spreading = m.Spreading // WithGroups has set this flag, which would move queues to the new groups.
-	}
-	return next
+	return WithGroups(m, defaultGroups(working), up)
 }
 
 // WithChosenGroups adds queue groups up to the given number, as WithGroups does, and also records that an operator

@@ -104,7 +104,7 @@ func TestOneClientsQueuesFillALargeClusterEvenly(t *testing.T) {
 			t.Errorf("queue %d is on %v, want the groups of b7 first", n, m.BrokersOf(g))
 		}
 		least, most := slices.Min(counts), slices.Max(counts)
-		if (n < 36 && most > least+1) || m.IsUneven(least, most) {
+		if (n < 36 && most > least+1) || most > least+1+maxLocalAdvantage {
 			t.Fatalf("the groups have %v queues, want even numbers", counts)
 		}
 	}

@@ -21,7 +21,6 @@ func WithGroups(m *memberlist.Members, groups int, up func(number uint64) bool) 
 		return nil
 	}
 	next := m.NextVersion()
-	next.Spreading = true // Existing queues will be relocated until they are spread over all groups.
 	for len(next.Groups) <= groups {
 		next.Groups = append(next.Groups, newGroup(next, up))
 	}

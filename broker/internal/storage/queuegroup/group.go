@@ -6,6 +6,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/load"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/measuring"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -40,6 +41,7 @@ type Group struct {
 	Delays     *Delays
 	Policies   *Policies
 	measurer   *measuring.Measurer
+	Load       *load.Meter
 	memory     *memoryLimits
 
 	// These parts know the sessions and send them messages.

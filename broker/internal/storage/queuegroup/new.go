@@ -5,6 +5,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/capture"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/counting"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/deaths"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/load"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/measuring"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
@@ -50,6 +51,7 @@ func (g *Group) addStorageParts(c *Config) {
 	g.Delays = &Delays{replica: g.Replica}
 	g.Policies = &Policies{replica: g.Replica, metadata: c.Metadata}
 	g.measurer = measuring.New(g.Replica, c.Spawn)
+	g.Load = load.NewMeter(g.Replica)
 	g.memory = &memoryLimits{replica: g.Replica, maxPending: c.MaxPending}
 }
 

@@ -94,6 +94,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 		g.memory.warnOfUnannotated(fx.Unannotated)
 		g.streams.applied(fx)
 		g.measurer.Applied(fx)
+		g.Load.Applied(payload, fx)
 		g.forecaster.applied(fx.Results)
 		g.Moves.applied(fx)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -68,6 +69,7 @@ type Loop struct {
 	wakeups chan struct{}
 	quit    chan struct{}
 	done    chan struct{}
+	worked  atomic.Int64 // see Worked
 
 	term       uint64    // the term in which this broker leads, or 0
 	err        error     // why the loop has ended
@@ -131,6 +133,12 @@ func (l *Loop) Now() time.Time { return l.config.Now() }
 // Latency returns a moving average of the time from proposing an entry to applying it.
 func (l *Loop) Latency() time.Duration { return l.pace.latency }
 
+// Queueing returns how much longer than at best a loop's entries take to commit, up to a few milliseconds.
+func Queueing(l *Loop) time.Duration { return max(l.pace.queueing(), 0) }
+
+// Worked returns the time that Run has spent in rounds. Safe from any goroutine.
+func (l *Loop) Worked() time.Duration { return time.Duration(l.worked.Load()) }
+
 // Term returns the term in which this broker leads the group, 0 when it does not.
 func (l *Loop) Term() uint64 { return l.term }
 
@@ -164,7 +172,9 @@ func (l *Loop) Run() {
 		next()
 	}
 	for {
+		began := time.Now()
 		more := l.Round()
+		l.worked.Add(int64(time.Since(began)))
 		if l.tickInterval() != interval {
 			next()
 		}

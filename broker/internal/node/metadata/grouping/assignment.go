@@ -20,6 +20,7 @@ type Assigner struct {
 	gateways *base.Table[entry.GroupID, *gateway.Client]
 	layout   *placement.Layout
 	missing  func() []string
+	isEven   bool // no queue joins the others of its vhost
 
 	mu sync.Mutex
 	// declaring holds the choice for each queue that this broker is declaring. Such a queue may not be registered
@@ -28,14 +29,27 @@ type Assigner struct {
 }
 
 type assigned struct {
-	group    entry.GroupID
+	vhostGroup
 	isStream bool
 }
 
+type vhostGroup struct {
+	vhost string
+	group entry.GroupID
+}
+
+func assignedTo(g entry.GroupID, q *topology.Queue) assigned {
+	return assigned{vhostGroup{q.Vhost, g}, q.IsStream()}
+}
+
 // NewAssigner returns an Assigner that chooses among the layout's queue groups. The function missing returns the brokers
-// that are out of reach.
-func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client], layout *placement.Layout, missing func() []string) *Assigner {
-	return &Assigner{topology: t, gateways: gateways, layout: layout, missing: missing, declaring: make(map[entry.QueueID]assigned)}
+// that are out of reach. With isEven, the groups get about equally many queues.
+func NewAssigner(
+	t Topology, gateways *base.Table[entry.GroupID, *gateway.Client], layout *placement.Layout, missing func() []string, isEven bool,
+) *Assigner {
+	return &Assigner{
+		topology: t, gateways: gateways, layout: layout, missing: missing, isEven: isEven, declaring: make(map[entry.QueueID]assigned),
+	}
 }
 
 // Assign chooses the group of a new queue. The caller must call the returned function once the queue is registered
@@ -43,17 +57,16 @@ func NewAssigner(t Topology, gateways *base.Table[entry.GroupID, *gateway.Client
 // the queue's leader locator (a setting known from RabbitMQ) decides:
 //   - "client-local": the emptiest group whose preferred leader is this broker
 //   - "balanced", "least-leaders", "min-masters", "random": the emptiest of all groups
-//   - no locator: like "client-local", unless that group has too many more queues than the emptiest group
+//   - no locator: the group with the other queues of its vhost (together.go)
 //
-// The rule without a locator is a compromise. If the clients and the leader are on one broker, a
-// message crosses the network half as often. But if an application declares all its queues over a
-// single connection, one broker should not become the leader of all those queues.
+// A stream without a locator, and any such queue if the placement is even, is treated like "client-local", unless
+// that group has too many more queues than the emptiest group.
 //
 // Unless a stream is "client-local", only the brokers that lead the fewest streams are considered. A stream never
 // changes its group, so a bad choice would last. Besides, the partitions of a super stream are meant to spread its
 // load over the brokers.
 //
-// Two brokers that declare at the same time may choose the same group. Preventing that would cost each
+// Two brokers that declare at the same time may take the same group for the emptiest. Preventing that would cost each
 // declare a round trip to the topology's leader. The method takes O(groups + pending declares) time.
 func (a *Assigner) Assign(q *topology.Queue) (chosen entry.GroupID, done func()) {
 	if !q.WantsStorage() {
@@ -62,7 +75,7 @@ func (a *Assigner) Assign(q *topology.Queue) (chosen entry.GroupID, done func())
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.eachAssigned([]*topology.Queue{q}, func(_ *topology.Queue, group entry.GroupID) { chosen = group })
-	a.declaring[q.ID] = assigned{chosen, q.IsStream()}
+	a.declaring[q.ID] = assignedTo(chosen, q)
 	return chosen, func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -87,16 +100,21 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 		_, term := a.gateways.Get(id).Known()
 		healthy[id] = term > 0 && a.hasMajority(id, missing)
 	}
-	streams := make(map[entry.GroupID]int)
+	streams, ofVhost := make(map[entry.GroupID]int), make(map[vhostGroup]int)
 	count := func(choice assigned) {
 		queuesIn[choice.group]++
 		if choice.isStream {
 			streams[choice.group]++
+		} else {
+			ofVhost[choice.vhostGroup]++
 		}
 	}
 	a.topology.View(func(s *topology.State) {
 		for id := range healthy {
 			queuesIn[id], streams[id] = s.Registry().QueuesIn(id), s.Registry().StreamsIn(id)
+			for _, q := range queues {
+				ofVhost[vhostGroup{q.Vhost, id}] = s.Registry().VhostQueuesIn(q.Vhost, id)
+			}
 		}
 		for other, choice := range a.declaring {
 			if s.QueueByID(other) == nil { // Registered queues are counted above.
@@ -104,23 +122,41 @@ func (a *Assigner) eachAssigned(queues []*topology.Queue, fn func(*topology.Queu
 			}
 		}
 	})
+	inAll := func(id entry.GroupID) int { return queuesIn[id] }
 	for _, q := range queues {
-		locator, candidates := queueargs.LeaderLocator(q), healthy
-		if q.IsStream() && locator != "client-local" {
-			// withFewestStreams compares brokers, by the streams in all groups that each should lead. While a broker is
-			// drained, other brokers lead its groups, but only until it is back. That comparison would then judge those
-			// groups by their temporary leaders. So first narrow the candidates to the groups that have the fewest
-			// streams themselves.
-			if a.hasDrainedBroker() {
-				candidates = emptiestOf(healthy, func(id entry.GroupID) int { return streams[id] })
-			}
-			candidates = a.withFewestStreams(candidates, streams)
+		var chosen entry.GroupID
+		if a.joinsVhost(q) {
+			chosen = homeAmong(a.among(healthy), func(id entry.GroupID) int { return ofVhost[vhostGroup{q.Vhost, id}] }, inAll)
+		} else {
+			candidates := a.candidatesFor(q, healthy, streams)
+			chosen = a.layout.ChooseGroup(queueargs.LeaderLocator(q), func(id entry.GroupID) bool { return candidates[id] }, inAll)
 		}
-		isCandidate := func(id entry.GroupID) bool { return candidates[id] }
-		chosen := a.layout.ChooseGroup(locator, isCandidate, func(id entry.GroupID) int { return queuesIn[id] })
-		count(assigned{chosen, q.IsStream()})
+		count(assignedTo(chosen, q))
 		fn(q, chosen)
 	}
+}
+
+// among returns the healthy groups, or all groups if none is healthy.
+func (a *Assigner) among(healthy map[entry.GroupID]bool) []entry.GroupID {
+	if groups := slices.DeleteFunc(byLeader(a.layout), func(id entry.GroupID) bool { return !healthy[id] }); len(groups) > 0 {
+		return groups
+	}
+	return byLeader(a.layout)
+}
+
+// candidatesFor narrows the healthy groups for a stream.
+func (a *Assigner) candidatesFor(q *topology.Queue, healthy map[entry.GroupID]bool, streams map[entry.GroupID]int) map[entry.GroupID]bool {
+	if !q.IsStream() || queueargs.LeaderLocator(q) == "client-local" {
+		return healthy
+	}
+	// withFewestStreams compares brokers, by the streams in all groups that each should lead. While a broker is
+	// drained, other brokers lead its groups, but only until it is back. That comparison would then judge those
+	// groups by their temporary leaders. So first narrow the candidates to the groups that have the fewest
+	// streams themselves.
+	if a.hasDrainedBroker() {
+		healthy = emptiestOf(healthy, func(id entry.GroupID) int { return streams[id] })
+	}
+	return a.withFewestStreams(healthy, streams)
 }
 
 // hasMajority reports whether most of a group's voters are in reach. A joining broker has no vote yet.

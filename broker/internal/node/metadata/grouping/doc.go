@@ -1,6 +1,11 @@
 // Package grouping decides which group has a queue. The Assigner chooses the group of a new queue. The Relocator
-// takes queues to another group, when an operator asks for it, when the Spreader evens out the groups, or when the
+// takes queues to another group, when an operator asks for it, when the Spreader follows the load, or when the
 // Storer finds a queue in memory that a policy mirrors.
+//
+// # Following the load
+//
+// A new queue joins the others of its vhost (together.go). Each broker watches its own counters (gauge.go). One that
+// stays strained lets all brokers measure for a moment, and moves the queues that balance.Plan names (spread.go).
 //
 // # A move
 //

@@ -10,7 +10,7 @@ import (
 
 func TestConcurrentDeclaresGetDifferentGroups(t *testing.T) {
 	storetest.Run(t, func(t *testing.T, s *storetest.Store) {
-		assigner := grouping.NewAssigner(s, s.Gateways, s.Layout, func() []string { return nil })
+		assigner := grouping.NewAssigner(s, s.Gateways, s.Layout, func() []string { return nil }, true)
 		first, firstDone := assigner.Assign(&topology.Queue{ID: 1, Durable: true})
 		defer firstDone()
 		second, secondDone := assigner.Assign(&topology.Queue{ID: 2, Durable: true})

@@ -160,6 +160,24 @@ func (r *Relocator) checkRoom(from, to entry.GroupID) error {
 	return nil
 }
 
+// Pin keeps the load from moving a queue. If ctx ends first, the pin is recorded in the background. It does nothing
+// below topology.PinLevel, where the load moves no queue.
+func (r *Relocator) Pin(ctx context.Context, q entry.QueueID) {
+	isNeeded := false
+	r.Topology.View(func(s *topology.State) { isNeeded = s.FormatLevel() >= topology.PinLevel && !s.Registry().IsPinned(q) })
+	if !isNeeded {
+		return
+	}
+	done := make(chan struct{})
+	r.Gateways.Get(entry.Topology).Submit(&gateway.Submission{
+		Ops: topology.AppendPinQueue(raftgroup.TakeOps(), q), NoTimeout: true, Done: func(raftgroup.Outcome) { close(done) },
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
 // KeepQueue ends the move of a queue whose messages are still being copied. It fails if the move has gone on meanwhile.
 func (r *Relocator) KeepQueue(ctx context.Context, q *topology.Queue) error {
 	_, err := r.setMove(ctx, q.ID, q.Epoch, topology.Move{Failure: "another request has cancelled the move"})

@@ -1,235 +1,272 @@
 package grouping
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/node/balance"
 	"github.com/mirrormq/mirrormq/broker/internal/node/placement"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/journal"
 	"github.com/mirrormq/mirrormq/internal/model/memberlist"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 const (
-	// spreadInterval is how often the topology's leader checks whether queues should change groups.
-	// spreadPause is the delay after a failed attempt.
-	spreadInterval = time.Second
-	spreadPause    = 10 * time.Second
-	// maxSpread limits how many queues move together, because each takes room in two groups meanwhile.
-	maxSpread = 32
-	// maxAttempts is how many moves of one queue may be given up before the spreading leaves it in its group. Each
-	// attempt may pause the queue's clients, and copies all its messages.
-	maxAttempts = 3
+	// A broker looks at its own load every strainCheck. It surveys the cluster after strainedChecks in a row. While that
+	// moves nothing, the number of checks between two surveys doubles up to mostChecks.
+	strainCheck    = 5 * time.Second
+	strainedChecks = 2
+	mostChecks     = 12
+	// orderPause is the time between two attempts to carry out an operator's order.
+	orderPause = time.Second
+	// DefaultRest is how long a queue stays in its group after a move. It stays failureRests times as long after a move
+	// that was given up, because each attempt copies all its messages.
+	DefaultRest  = 10 * time.Minute
+	failureRests = 6
+	// maxTogether limits how many queues move at once, because each takes room in two groups meanwhile.
+	maxTogether = 32
 )
 
-// Spreader owns the choice of the queues that change groups to make the groups even. Set all its exported fields.
+// MovedKind is the kind of the journal's entries and of the events for the Spreader's moves.
+const MovedKind = "queue.moved"
+
+var errUnfit = errors.New("a broker has an alarm, is being upgraded, or has not told its load")
+
+// Spreader owns the moves that the load calls for: it surveys the brokers, and carries out balance.Plan. Set all its
+// exported fields.
 type Spreader struct {
-	base.Runtime
-	Topology  Topology
-	Gateways  *base.Table[entry.GroupID, *gateway.Client]
-	Layout    *placement.Layout
-	Relocator *Relocator
-
-	// failed counts each queue's moves that have begun, and were given up. Other queues come first, so that these don't
-	// hold the rest up.
-	failed map[entry.QueueID]int
+	*Relocator
+	Layout   *placement.Layout
+	Assigner *Assigner
+	Gauge    *Gauge
+	// AskOthers returns the Gauge.Report of each other broker that answers.
+	AskOthers func(context.Context) []balance.Report
+	// IsWell reports whether a broker is neither sick nor recovering.
+	IsWell func(broker string) bool
+	// Date returns the time as the topology's entries have it. Rest replaces DefaultRest, unless it is 0.
+	Date func() time.Time
+	Rest time.Duration
+	// Record adds an entry to the journal. OnMoved is called for each queue that has moved.
+	Record  func(context.Context, journal.Entry)
+	OnMoved func(*topology.Queue, balance.Move)
 }
 
-// Spread runs until the broker stops. It evens out the groups' queue counts while this broker leads the topology
-// and the member list has the flag Spreading. That flag is set when an operator adds groups or asks for even
-// groups. Without the flag, Spread moves nothing, however uneven the groups become.
-func (sp *Spreader) Spread() {
-	pause := spreadInterval
-	isSpreading := func(s *topology.State) bool { return s.Members() != nil && s.Members().Spreading }
-	for sp.Topology.Await(sp.Context, isSpreading) == nil && base.Sleep(sp.Context, pause) == nil {
-		pause = spreadInterval
-		leader, _ := sp.Gateways.Get(entry.Topology).Known()
-		if leader != sp.Layout.Self() {
-			sp.failed = nil // Another broker may end this spreading, and the counts must not outlast it.
-		} else if !sp.SpreadSome() {
-			pause = spreadPause
-		}
-	}
-}
-
-// SpreadSome relocates one batch of queues if necessary. It returns false if that failed.
-func (sp *Spreader) SpreadSome() bool {
-	members := sp.Topology.Members()
-	if members == nil || !members.Spreading {
-		return true
-	}
-	var queues []*topology.Queue
-	var to entry.GroupID
-	// members.Groups includes the topology, which has no queues.
-	isBusy := false
-	sp.Topology.View(func(s *topology.State) {
-		isBusy = slices.ContainsFunc(s.Registry().Relocating(), func(q *topology.Queue) bool { return q.Move.To != 0 })
-		queues, to = toSpread(s, len(members.Groups)-1, sp.failed)
-	})
-	if isBusy { // The groups' counts are about to change.
-		return true
-	}
-	if to == 0 { // The groups are as even as they can get.
-		sp.failed = nil
-		ctx, cancel := context.WithTimeout(sp.Context, gateway.CallTimeout)
-		defer cancel()
-		return sp.endSpreading(ctx, members) == nil
-	}
-	if len(queues) == 0 { // The candidates' earlier relocations must end first.
-		return true
-	}
-	var ids []entry.QueueID
-	for _, q := range queues {
-		ids = append(ids, q.ID)
-	}
-	relocated, err := sp.Relocator.RelocateQueues(sp.Context, ids, to)
-	sp.countFailures(queues, err)
-	if waitsForBroker(err) { // A broker is unreachable. Log nothing: the command "status" shows that.
-		return false
-	}
-	if err != nil {
-		sp.Logger.Info("can't move queues to another group yet", "group", to, "err", err)
-		return false
-	}
-	sp.Logger.Info("moved queues to even out the groups", "queues", len(relocated), "to", to)
-	return true
-}
-
-// countFailures takes the records of some queues from before their moves. A move that was refused before it began has
-// cost nothing, so it doesn't count. The exception is a queue that is too large, because it would hold the rest up.
-func (sp *Spreader) countFailures(queues []*topology.Queue, refusal error) {
-	for _, before := range queues {
-		q := sp.Topology.QueueByID(before.ID)
-		var failure string
-		switch {
-		case q != nil && (errors.Is(refusal, errNoDisk) || errors.Is(refusal, errNoMemory)):
-			failure = refusal.Error()
-		case q != nil && q.Epoch != before.Epoch && q.Move.Failure != "":
-			failure = q.Move.Failure
-		default:
+// Watch relieves this broker whenever it stays strained, until ctx ends.
+func (sp *Spreader) Watch(ctx context.Context) {
+	strained, due := 0, strainedChecks
+	for base.Sleep(ctx, strainCheck) == nil {
+		if sp.Layout.Groups() == 1 || !sp.Gauge.isStrained() {
+			strained, due = 0, strainedChecks
 			continue
 		}
-		base.Put(&sp.failed, q.ID, sp.failed[q.ID]+1)
-		if sp.failed[q.ID] == maxAttempts {
-			sp.Logger.Warn("the spreading leaves a queue in its group: remove the cause, and run mirrormq move queues",
-				"queue", q.Name, "vhost", q.Vhost, "attempts", maxAttempts, "err", failure)
+		strained++
+		if strained < due || !sp.isAtRest() {
+			continue
+		}
+		strained, due = 0, min(2*due, mostChecks)
+		if sp.relieve(ctx) {
+			due = strainedChecks
 		}
 	}
 }
 
-// endSpreading records that the queues are spread, by clearing the flag Spreading. The topology refuses the new
-// list if the members have changed meanwhile.
-func (sp *Spreader) endSpreading(ctx context.Context, known *memberlist.Members) error {
-	next := known.NextVersion()
+// isAtRest reports whether all brokers are well and upgraded, and neither the members nor any queue is on the move.
+func (sp *Spreader) isAtRest() (is bool) {
+	sp.Topology.View(func(s *topology.State) {
+		is = s.FormatLevel() >= topology.PinLevel && len(s.Registry().Relocating()) == 0
+	})
+	members := sp.Layout.Members()
+	isChanging := func(b memberlist.Member) bool { return b.State == memberlist.Joining || b.State == memberlist.Draining }
+	isRebalancing := func(p memberlist.Placement) bool { return len(p.Before) > 0 }
+	if !is || members.Spreading || members.IsSwitching() || sp.checkBrokers() != nil {
+		return false
+	}
+	isUnwell := func(broker string) bool { return !sp.IsWell(broker) }
+	return !slices.ContainsFunc(members.Brokers, isChanging) && !slices.ContainsFunc(members.Groups, isRebalancing) &&
+		!slices.ContainsFunc(sp.Layout.Names(), isUnwell)
+}
+
+// relieve surveys the cluster, and reports whether it has then moved a queue.
+//
+// Several brokers may be strained. The first one that moves a queue voids the surveys of the others.
+func (sp *Spreader) relieve(ctx context.Context) bool {
+	since := sp.applied()
+	c, err := sp.survey(ctx)
+	if err != nil || !sp.isAtRest() {
+		return false
+	}
+	c.Strained = sp.Layout.Self()
+	isVoid, now := false, sp.Date()
+	sp.Topology.View(func(s *topology.State) {
+		for _, q := range s.Registry().Unsorted() {
+			isVoid = isVoid || q.Epoch > since
+			if staysInItsGroup(q) || s.Registry().IsPinned(q.ID) || sp.rests(q, now) {
+				c.Stays[q.ID] = true
+			}
+		}
+	})
+	return !isVoid && sp.carryOut(ctx, balance.Plan(c)) > 0
+}
+
+func (sp *Spreader) rests(q *topology.Queue, now time.Time) bool {
+	rest := cmp.Or(sp.Rest, DefaultRest)
+	if q.Move.Failure != "" {
+		rest *= failureRests
+	}
+	return q.Stepped != 0 && now.Sub(time.Unix(0, q.Stepped)) < rest
+}
+
+// staysInItsGroup reports whether the Spreader always leaves a queue alone. Streams can't move. A "client-local" queue
+// has asked for a leader on the broker that declared it.
+func staysInItsGroup(q *topology.Queue) bool {
+	return q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local"
+}
+
+func (sp *Spreader) applied() (index uint64) {
+	sp.Topology.View(func(s *topology.State) { index = s.Applied() })
+	return index
+}
+
+// survey lets all brokers measure at once, and brings this broker's topology up to date.
+func (sp *Spreader) survey(ctx context.Context) (balance.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, Window+gateway.CallTimeout)
+	defer cancel()
+	others := make(chan []balance.Report, 1)
+	go func() { others <- sp.AskOthers(ctx) }()
+	own := sp.Gauge.Report(ctx)
+	c := balance.Cluster{
+		Reports:  append(<-others, own),
+		Replicas: make(map[entry.GroupID][]string), Pinned: make(map[entry.GroupID]bool), Stays: make(map[entry.QueueID]bool),
+	}
+	if err := sp.Topology.CatchUp(ctx); err != nil {
+		return c, err
+	}
+	for id, p := range sp.Layout.Members().Groups[1:] {
+		g := entry.GroupID(id + 1)
+		c.Replicas[g], c.Pinned[g] = sp.Layout.BrokersOf(g), p.Fixed
+	}
+	if !c.IsFit() {
+		return c, errUnfit
+	}
+	return c, nil
+}
+
+// carryOut takes the moves of a plan, and returns how many queues have arrived.
+func (sp *Spreader) carryOut(ctx context.Context, moves []balance.Move) (moved int) {
+	for _, m := range moves {
+		var arrived []entry.QueueID
+		for part := range slices.Chunk(m.Queues, maxTogether) {
+			ids, err := sp.RelocateQueues(ctx, part, m.To)
+			arrived = append(arrived, ids...)
+			if err != nil {
+				sp.Logger.Info("some queues can't move to another group now", "from", m.From, "to", m.To, "reason", m.Reason, "err", err)
+				break
+			}
+		}
+		sp.announce(ctx, m, arrived)
+		moved += len(arrived)
+	}
+	return moved
+}
+
+// announce tells operators which queues of a move have arrived. The journal gets one entry for each vhost.
+func (sp *Spreader) announce(ctx context.Context, m balance.Move, arrived []entry.QueueID) {
+	names := make(map[string][]string)
+	for _, id := range arrived {
+		if q := sp.Topology.QueueByID(id); q != nil {
+			names[q.Vhost] = append(names[q.Vhost], q.Name)
+			sp.OnMoved(q, m)
+		}
+	}
+	ctx = journal.WithRequester(ctx, journal.Author{Via: journal.ViaBroker})
+	details := fmt.Sprintf("from group %d to group %d, because %s", m.From, m.To, m.Reason)
+	for vhost, list := range base.InKeyOrder(names) {
+		sp.Record(ctx, journal.Entry{Shelf: journal.ActionsShelf, Kind: MovedKind, Vhost: vhost, Name: listNames(list), Details: details})
+	}
+}
+
+func listNames(names []string) string {
+	const shown = 5
+	slices.Sort(names)
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
+
+// Obey carries out the operator's orders to place the queues anew, until ctx ends. The member list's flag Spreading
+// holds such an order, and the topology's leader takes it.
+func (sp *Spreader) Obey(ctx context.Context) {
+	isOrdered := func(s *topology.State) bool { return s.Members() != nil && s.Members().Spreading }
+	for sp.Topology.Await(ctx, isOrdered) == nil && base.Sleep(ctx, orderPause) == nil {
+		if !sp.leadsTopology() {
+			continue
+		}
+		if err := sp.placeAnew(ctx); err != nil {
+			sp.Logger.Debug("can't place the queues anew yet", "err", err)
+		}
+	}
+}
+
+func (sp *Spreader) leadsTopology() bool {
+	leader, _ := sp.Gateways.Get(entry.Topology).Known()
+	return leader == sp.Layout.Self()
+}
+
+// placeAnew releases the pinned queues, follows plans until one moves nothing, and ends the order. No queue moves twice.
+func (sp *Spreader) placeAnew(ctx context.Context) error {
+	if err := sp.unpinAll(ctx); err != nil {
+		return err
+	}
+	since := sp.applied()
+	for moved := 1; moved > 0; {
+		if err := sp.checkBrokers(); err != nil {
+			return err
+		}
+		c, err := sp.survey(ctx)
+		if err != nil || !sp.leadsTopology() || !sp.Topology.Members().Spreading {
+			return err
+		}
+		sp.Topology.View(func(s *topology.State) {
+			for _, q := range s.Registry().Unsorted() {
+				if staysInItsGroup(q) || s.Registry().IsPinned(q.ID) || q.IsMoving() || q.Epoch > since {
+					c.Stays[q.ID] = true
+				}
+			}
+			c.Strays = sp.Assigner.strays(s, func(*topology.Queue) bool { return true })
+		})
+		moved = sp.carryOut(ctx, balance.Plan(c))
+	}
+	if err := sp.checkBrokers(); err != nil { // The last plan may have failed for that reason.
+		return err
+	}
+	next := sp.Topology.Members().NextVersion()
 	next.Spreading = false
-	_, err := sp.Topology.Change(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
+	_, err := sp.commit(ctx, topology.AppendPutMembers(raftgroup.TakeOps(), next))
 	return err
 }
 
-// QueuesToSpread returns how many queues must change groups to make the groups even. Unless the flag Spreading is
-// set, it ignores small differences between the groups' counts (see Layout.IsUneven), and returns 0 for them. It
-// takes O(queues) time for uneven groups.
-func (sp *Spreader) QueuesToSpread(members *memberlist.Members) (n int) {
-	sp.Topology.View(func(s *topology.State) {
-		counts := queueCounts(s, len(members.Groups)-1)
-		emptiest := slices.Min(counts)
-		matters := func(count int) bool { return members.Spreading || sp.Layout.IsUneven(emptiest, count) }
-		if !matters(slices.Max(counts)) {
-			return
-		}
-		moves, fullest := 0, 0
-		for i, surplus := range surpluses(counts, movableQueues(s.Registry().Unsorted(), len(counts))) {
-			if surplus > 0 {
-				moves += surplus
-				fullest = max(fullest, counts[i])
-			}
-		}
-		// The first check used the fullest of all groups, which may have no movable queue. So repeat the check with the
-		// fullest group that can give queues away.
-		if matters(fullest) {
-			n = moves
-		}
-	})
-	return n
-}
-
-// toSpread chooses queues of the group with the largest surplus, and returns them with the group that lacks the
-// most. The destination is 0 if no move would make the groups more even. The list is empty while all candidates
-// are still being relocated. It has queues whose moves have failed only if the others are too few.
-func toSpread(s *topology.State, groups int, failed map[entry.QueueID]int) (queues []*topology.Queue, to entry.GroupID) {
-	movable := movableQueues(s.Registry().All(), groups)
-	for i := range movable {
-		movable[i] = slices.DeleteFunc(movable[i], func(q *topology.Queue) bool { return failed[q.ID] >= maxAttempts })
+// unpinAll fails while a broker of the last release is a member.
+func (sp *Spreader) unpinAll(ctx context.Context) error {
+	var level uint64
+	hasPins := false
+	sp.Topology.View(func(s *topology.State) { level, hasPins = s.FormatLevel(), s.Registry().HasPins() })
+	switch {
+	case level < topology.PinLevel:
+		return errUnfit
+	case !hasPins:
+		return nil
 	}
-	surplus := surpluses(queueCounts(s, groups), movable)
-	most, least := slices.Max(surplus), slices.Min(surplus)
-	if most == 0 {
-		return nil, 0
-	}
-	shortfall := -least
-	batchSize := min(most, shortfall, maxSpread)
-	for failures := range maxAttempts {
-		for _, q := range movable[slices.Index(surplus, most)] {
-			if failed[q.ID] == failures && !q.IsMoving() && len(queues) < batchSize {
-				queues = append(queues, q)
-			}
-		}
-	}
-	return queues, entry.GroupID(slices.Index(surplus, least) + 1)
-}
-
-// queueCounts returns the number of queues in each group. Index 0 is group 1.
-func queueCounts(s *topology.State, groups int) []int {
-	counts := make([]int, groups)
-	for i := range counts {
-		counts[i] = s.Registry().QueuesIn(entry.GroupID(i + 1))
-	}
-	return counts
-}
-
-// movableQueues returns the queues that spreading may move, by group. Index 0 is group 1.
-func movableQueues(all []*topology.Queue, groups int) [][]*topology.Queue {
-	movable := make([][]*topology.Queue, groups)
-	for _, q := range all {
-		if !staysInItsGroup(q) && int(q.Group) <= groups { // The caller's member list may lack the newest group.
-			movable[q.Group-1] = append(movable[q.Group-1], q)
-		}
-	}
-	return movable
-}
-
-// surpluses returns how many queues each group must give away to make the groups even. The number is negative for a
-// group that gets queues. The function simulates all moves, each from the fullest group with a movable queue to the
-// emptiest group. Planning all moves at once keeps a queue from moving twice. It takes O(moves · groups) time.
-func surpluses(counts []int, movable [][]*topology.Queue) []int {
-	surplus, planned := make([]int, len(counts)), slices.Clone(counts)
-	for {
-		to := slices.Index(planned, slices.Min(planned))
-		from := to
-		for i := range planned {
-			if planned[i] > planned[from] && surplus[i] < len(movable[i]) {
-				from = i
-			}
-		}
-		if planned[from] <= planned[to]+1 {
-			return surplus
-		}
-		planned[from]--
-		planned[to]++
-		surplus[from]++
-		surplus[to]--
-	}
-}
-
-// staysInItsGroup reports whether spreading leaves a queue alone. Streams can't move, and queues in memory count
-// in no group. A "client-local" queue has asked for a leader on the broker that declared it, and another group may have
-// another leader.
-func staysInItsGroup(q *topology.Queue) bool {
-	return q.InMemory() || q.IsStream() || queueargs.LeaderLocator(q) == "client-local"
+	_, err := sp.commit(ctx, topology.AppendUnpinQueues(raftgroup.TakeOps()))
+	return err
 }

@@ -80,7 +80,7 @@ func (s *Storer) Run(ctx context.Context) {
 		}
 		pause = min(max(2*pause, firstStorePause), maxStorePause)
 		if waitsForBroker(err) { // Such an attempt costs little.
-			pause = min(pause, spreadInterval)
+			pause = min(pause, time.Second)
 		}
 		_ = base.Sleep(ctx, pause) // The loop checks the context.
 	}
@@ -129,7 +129,7 @@ var errStayed = errors.New("a queue has not arrived in its new group")
 
 // store tries once to move each queue, and returns the last error.
 func (s *Storer) store(ctx context.Context, queues []*topology.Queue) (failure error) {
-	for part := range slices.Chunk(queues, maxSpread) {
+	for part := range slices.Chunk(queues, maxTogether) {
 		for to, ids := range base.InKeyOrder(s.destinations(part)) {
 			arrived, err := s.Relocator.RelocateQueues(ctx, ids, to)
 			switch {

@@ -20,7 +20,7 @@ function serve(flags: { amqp?: string; http?: string }) {
   const origin = `http://${flags.http}`;
   const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
   const start = () => {
-    const child = spawn(binary, ["serve", ...args], { stdio: "ignore" });
+    const child = spawn(binary, ["serve", "--queue-placement=even", ...args], { stdio: "ignore" });
     return { child, ended: once(child, "exit") };
   };
   let running = start();

@@ -7,7 +7,7 @@ import { change, duration, rate, size } from "../src/format";
 import { indent } from "../src/json";
 import { link, parse } from "../src/route";
 import type { Broker, Cluster, Health, Node } from "../src/types";
-import { hasMajority, replicas, stateOf, symptom, uneven, upgrade } from "../src/views/cluster";
+import { hasMajority, placement, replicas, stateOf, symptom, upgrade } from "../src/views/cluster";
 import { bytesOf, deathOf, hex } from "../src/views/messages";
 import { rates } from "../src/views/queue";
 
@@ -113,14 +113,15 @@ test("a standby has all groups, and counts for no majority", () => {
   assert.equal(hasMajority([active, down, standby]), false);
 });
 
-test("uneven groups are noticed", () => {
+test("queues apart from their vhost are noticed", () => {
   const even = { brokers: [{ running: true }], moves_left: 0 } as Cluster;
   const grown = { ...even, queues_to_spread: 12 };
-  assert.equal(uneven(even), "");
-  assert.match(uneven(grown), /12 queues .* mirrormq move queues/);
-  assert.equal(uneven({ ...grown, moves_left: 1 }), "");
-  assert.equal(uneven({ ...grown, spreading: true }), "12 queues left to spread over the groups.");
-  assert.match(uneven({ ...grown, spreading: true, brokers: [{ running: false } as Broker] }), /all brokers are up/);
+  assert.equal(placement(even), "");
+  assert.match(placement(grown), /12 queues .* mirrormq move queues/);
+  assert.equal(placement({ ...grown, moves_left: 1 }), "");
+  assert.equal(placement({ ...grown, spreading: true }), "The queues are being placed anew.");
+  const down = [{ running: false } as Broker];
+  assert.match(placement({ ...grown, spreading: true, brokers: down }), /all brokers are up/);
 });
 
 test("an upgrade is noticed", () => {

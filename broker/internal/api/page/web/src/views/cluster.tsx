@@ -122,16 +122,15 @@ export function upgrade(nodes: Node[]): string {
   return `An upgrade is under way: ${each.join("; ")}. Upgrade the next broker once all are running.`;
 }
 
-/** uneven returns a notice if the queues should be spread over the groups, or are being spread, else "". */
-export function uneven(c: ClusterInfo): string {
-  if (!c.queues_to_spread) return "";
-  const queues = plural(c.queues_to_spread, "queue");
+/** placement returns a notice if the queues should be placed anew, or that is under way, else "". */
+export function placement(c: ClusterInfo): string {
   if (c.spreading) {
     const waits = c.brokers.some((b) => !b.running) ? " Queues move only while all brokers are up." : "";
-    return `${queues} left to spread over the groups.${waits}`;
+    return `The queues are being placed anew.${waits}`;
   }
-  if (c.moves_left > 0) return "";
-  return `The groups are uneven. To move ${queues} to emptier ones, run: mirrormq move queues`;
+  if (!c.queues_to_spread || c.moves_left > 0) return "";
+  const queues = plural(c.queues_to_spread, "queue");
+  return `Queues cost less in the group of their vhost. To move ${queues} there, run: mirrormq move queues`;
 }
 
 /** Cluster shows all brokers, or the one with the given name. */
@@ -168,9 +167,9 @@ export function Cluster({ name }: { name?: string }) {
               {c.queues_moving > 0 && `${plural(c.queues_moving, "queue")} on the way to another group.`}
             </p>
           )}
-          {uneven(c) && (
+          {placement(c) && (
             <p class="notice" role="status">
-              {uneven(c)}
+              {placement(c)}
             </p>
           )}
           {upgrade(nodes.data ?? []) && (
