@@ -31,8 +31,8 @@ func resumeClock(c *cluster.Cluster) {
 
 // askForGroupTimes causes an entry in each undated group. If the group has run on at other brokers, this broker's replica
 // learns its time from that entry. An idle group would otherwise go back to its last entry when this broker leads.
-func askForGroupTimes(clock *clustertime.Clock, gateways *base.Table[entry.GroupID, *gateway.Client]) {
-	for _, id := range clock.Undated() {
+func askForGroupTimes(undated []entry.GroupID, gateways *base.Table[entry.GroupID, *gateway.Client]) {
+	for _, id := range undated {
 		if to := gateways.Get(id); to != nil {
 			to.Submit(&gateway.Submission{Ops: raftgroup.TakeOps()})
 		}

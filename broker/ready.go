@@ -15,6 +15,7 @@ import (
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/clustertime"
 	"github.com/mirrormq/mirrormq/internal/model/journal"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 )
 
 // leaderTimeout is how long a starting broker waits for the leader of a queue group that has no
@@ -51,7 +52,7 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	if err := b.awaitRole(ctx); err != nil {
 		return err
 	}
-	askForGroupTimes(b.clock, &b.gateways)
+	askForGroupTimes(b.clock.Undated(), &b.gateways)
 	waiter := b.newGroupWaiter()
 	if err := waiter.awaitTopology(ctx); err != nil {
 		return err
@@ -67,6 +68,10 @@ func (b *Broker) awaitReady(ctx context.Context) error {
 	}
 	if err := upgrade.Run(ctx, partsToUpgrade(b)); err != nil {
 		return err
+	}
+	if b.metadata.IsLevelHeld() && b.metadata.FormatLevel() < topology.FormatLevel {
+		b.logger.Info("the format level is held, so that the upgrade can be rolled back: end that with mirrormq upgrade finish")
+		askForGroupTimes(b.clock.CountGaps(), &b.gateways)
 	}
 	b.recovery.Doubt.EndStart()
 	b.startMoves()

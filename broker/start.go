@@ -114,6 +114,9 @@ func (b *Broker) openCluster(ctx context.Context, configured map[string]string) 
 	if err := b.founder.awaitRoomToRejoin(ctx, b.alarms.DiskRoom); err != nil {
 		return err
 	}
+	if err := b.config.rollbackWatch(b.logger).begin(); err != nil {
+		return err
+	}
 	transition, err := openTransition(&b.config, b.logger)
 	if err != nil {
 		return err
@@ -161,6 +164,7 @@ func (b *Broker) run(ctx context.Context, member *membership.Member) error {
 	b.life.Spawn(member.Follow)
 	b.life.Run(b.trustShadows)
 	b.life.Run(func(ctx context.Context) { endPlainText(ctx, b.metadata, b.endpoint.Config().Transition) })
+	b.life.Run(func(ctx context.Context) { b.config.rollbackWatch(b.logger).follow(ctx, b.metadata) })
 	b.life.Run(b.room.Run)
 	b.life.Run(b.mender.Run)
 	b.life.Run(b.deadLetters.Run)

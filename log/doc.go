@@ -38,6 +38,7 @@
 //	DIR/wal/%020d                                 segments, named by the sequence of their first record
 //	DIR/wal/spare-N                               files of dropped segments, reused for new segments
 //	DIR/wal/spare-start*, spare-release*          room reserved for a full disk (reserve.go)
+//	DIR/wal/spare-witness                         see WitnessPath
 //	DIR/index/%020d                               side index of the sealed segment of that name
 //	DIR/index/newest                              running index: the synced records of the newest segment
 //	DIR/index/parity-%020d                        parity of the segment of that name (parity.go)

@@ -20,7 +20,12 @@ const (
 	// reuseRatio is how many bytes of zeros each copied byte must save.
 	reuseRatio  = 8
 	sparePrefix = "spare-" // tidwall/wal ignores file names that are not a sequence number
+	witnessName = sparePrefix + "witness"
 )
+
+// WitnessPath returns a path in a log's directory whose file release 0.7.0 removes when it opens the log. This release
+// leaves the file alone. So the log's owner can tell by such a file whether that release has run.
+func WitnessPath(dir string) string { return filepath.Join(dir, segmentsName, witnessName) }
 
 // spares holds the files of dropped segments, so that new segments can reuse and overwrite them.
 type spares struct {
@@ -49,7 +54,7 @@ func newSpares(system files.System, dir string, segmentBytes int) (*spares, erro
 func removeSpares(system files.System, dir string) error {
 	found, err := system.ReadDir(dir)
 	for _, f := range found {
-		if strings.HasPrefix(f.Name(), sparePrefix) {
+		if strings.HasPrefix(f.Name(), sparePrefix) && f.Name() != witnessName {
 			err = errors.Join(err, system.Remove(filepath.Join(dir, f.Name())))
 		}
 	}

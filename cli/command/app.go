@@ -126,7 +126,7 @@ func commands() []*cli.Command {
 			apicommands.DefinitionsCommand(), apicommands.BackupCommand(), apicommands.RestoreCommand()),
 		category("Change or repair a cluster",
 			apicommands.DrainCommand(), apicommands.RemoveCommand(), apicommands.ReplaceCommand(), apicommands.SetCommand(), apicommands.MoveCommand(), apicommands.TransferCommand(),
-			serve.RecoverCommand(apicommands.RecoverGroups)),
+			apicommands.UpgradeCommand(), serve.RecoverCommand(apicommands.RecoverGroups)),
 		category("Disaster recovery", apicommands.StandbyCommand(), apicommands.PromoteCommand(), serve.SalvageCommand()),
 		category("Move from RabbitMQ", apicommands.MigrateCommand(), serve.TranslateCommand()),
 		category("Tools", versionCommand(), completionCommand(), benchCommand(), serve.LogCommand()),

@@ -41,7 +41,7 @@ func checkTargetsAreSafe(c *cli.Context, target string) error {
 	}
 	for _, q := range queues {
 		if (target == "" || target == q.Name) && q.hasLimit() {
-			return exit.Errorf(exit.Refused, "upgrade all brokers to 0.8.0 first, or lift the limit",
+			return exit.Errorf(exit.Refused, "upgrade all brokers to 0.8.0 and run mirrormq upgrade finish, or lift the limit",
 				"queue %q has a length limit, and a broker of an older release would let it drop messages", q.Name)
 		}
 	}

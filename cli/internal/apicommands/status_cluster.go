@@ -49,6 +49,7 @@ func printCluster(w io.Writer, v *apitypes.Cluster, nodes []apitypes.Node, now t
 		p.Line("%s", s.Alarm("Other machines can't reach the loopback address of "+strings.Join(names, ", ")+": change it in --backbone or --cluster"))
 	}
 	p.Line("Releases     %s; format level %d", strings.Join(releases(v, nodes), ", "), v.FormatLevel)
+	printUpgrade(p, v)
 	printZones(p, s, v)
 	printSites(p, s, &v.Sites)
 	if changes := describeChanges(v); changes != "" {

@@ -37,6 +37,8 @@ type Cluster struct {
 	ZoneRisks []ZoneRisk `json:"zone_risks,omitempty"`
 	// Lost is nil unless a queue group has no majority, although the cluster has one.
 	Lost *LostGroups `json:"lost,omitempty"`
+	// Upgrade is nil unless the format level is held, or is below that of the responding broker's release.
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
 	Sites
 
 	FormatLevel       uint64 `json:"format_level"`
@@ -53,6 +55,15 @@ type MovedQueues struct {
 	Vhost   string    `json:"vhost"`
 	Queues  string    `json:"queues"`
 	Details string    `json:"details"` // the groups, and the reason
+}
+
+// Upgrade says why the format level doesn't rise, and what waits for it.
+type Upgrade struct {
+	Held bool `json:"held"` // an operator holds the level
+	// Brokers lists the brokers and standbys that are unreachable, or run an older release.
+	Brokers []string `json:"brokers,omitempty"`
+	// Features is empty if the cluster has the level of the responding broker's release.
+	Features []string `json:"features,omitempty"`
 }
 
 // PermanentID returns the ID in the form that RabbitMQ's tools show.

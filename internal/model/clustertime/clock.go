@@ -52,6 +52,8 @@ type Clock struct {
 	decided   chan struct{}
 	others    atomic.Pointer[middle] // nil until another broker has reported
 
+	countsGaps atomic.Bool // see CountGaps
+
 	mu struct {
 		sync.Mutex
 		found  Record // the record of the former process; zero if there is none

@@ -17,6 +17,8 @@ type Group struct {
 	lead  time.Duration // over the cluster's time, in the record of the former process
 	// isUndated is set if that record has no lead for the group: see Record.Undated.
 	isUndated bool
+	// keepsTime is set once Clock.CountGaps can't change the time any more: it has done so, or a leader has told the time.
+	keepsTime bool
 }
 
 // Group returns the time of a group.
@@ -48,6 +50,18 @@ func (c *Clock) undated() (ids []entry.GroupID) {
 	return ids
 }
 
+// CountGaps makes the groups of Record.Undated go on from the date, unless they have followed a leader. It returns all
+// groups that may be affected.
+//
+// Release 0.7.0 does the same at each start. So it would add the gap after a rollback, and then also for the messages
+// that were published since.
+func (c *Clock) CountGaps() []entry.GroupID {
+	c.countsGaps.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.found.Undated
+}
+
 // Runs reports whether the group's time advances. After a start, it stands until this broker has learnt the time.
 func (g *Group) Runs() bool { return g.time.isKnown.Load() || g.clock.isDecided.Load() }
 
@@ -55,6 +69,10 @@ func (g *Group) Runs() bool { return g.time.isKnown.Load() || g.clock.isDecided.
 func (g *Group) Now(last int64) int64 {
 	if !g.Runs() {
 		return last
+	}
+	if g.isUndated && !g.keepsTime && g.clock.countsGaps.Load() {
+		g.keepsTime = true
+		g.time.follow(0, g.clock.Date().UnixNano()-g.clock.uptime())
 	}
 	switch {
 	case g.time.isKnown.Load():
@@ -73,7 +91,10 @@ func (g *Group) Now(last int64) int64 {
 }
 
 // Follow takes the time of a leader's newest entry. An older entry would set the time too far back.
-func (g *Group) Follow(term uint64, now int64) { g.time.follow(term, now-g.clock.uptime()) }
+func (g *Group) Follow(term uint64, now int64) {
+	g.keepsTime = true
+	g.time.follow(term, now-g.clock.uptime())
+}
 
 // Date is Clock.Date.
 func (g *Group) Date() time.Time { return g.clock.Date() }

@@ -95,3 +95,19 @@ func TestAnUndatedGroupGoesOnFromItsLastEntry(t *testing.T) {
 		}
 	})
 }
+
+func TestBeforeAPossibleRollbackAnUndatedGroupGoesOnFromTheDate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		last := time.Now().Add(-2 * day).UnixNano()
+		m := &machine{name: "a", record: Record{Undated: []entry.GroupID{1, 2}}}
+		m.start("a")
+		m.Group(1).Now(last)
+		m.Group(2).Follow(1, last)
+		m.CountGaps()
+		for id, want := range map[entry.GroupID]time.Duration{1: 2 * day, 2: 0} {
+			if passed := time.Duration(m.Group(id).Now(last) - last); passed != want {
+				t.Errorf("%v have passed in group %d, want %v", passed, id, want)
+			}
+		}
+	})
+}

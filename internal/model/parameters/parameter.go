@@ -32,6 +32,10 @@ const (
 // ClusterName is the global parameter with the cluster's name, as text.
 const ClusterName = "cluster_name"
 
+// HeldFormatLevel is the global parameter with which an operator holds the cluster at a format level, so that an upgrade
+// can be rolled back. It is a parameter because the release before the upgrade must be able to store it.
+const HeldFormatLevel = "mirrormq_held_format_level"
+
 // Key identifies the parameter.
 func (p Parameter) Key() objects.Key {
 	return objects.Key{Vhost: p.Vhost, Owner: p.Component, Name: p.Name}

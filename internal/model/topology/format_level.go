@@ -3,7 +3,10 @@ package topology
 import (
 	"encoding/binary"
 	"fmt"
+	"strconv"
+	"strings"
 
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
@@ -11,7 +14,8 @@ import (
 //
 // State records the cluster's current level. All brokers use the data formats of that level, both on
 // disk and in messages to one another. The level rises once every broker has announced that it can
-// read the next level. It never falls. This lets brokers of consecutive releases work together.
+// read the next level, unless an operator holds it. It never falls. This lets brokers of consecutive releases work
+// together.
 //
 // When you add a format, raise FormatLevel (once per release). Write the new format only once the cluster has
 // reached the new level, but read it at every level.
@@ -99,6 +103,38 @@ const UnackedLevel = 8
 
 // OverridesLevel is the format level from which a queue may have overrides, and may be paused.
 const OverridesLevel = 8
+
+// AwaitingFeatures tells operators what a cluster lacks until it reaches FormatLevel.
+var AwaitingFeatures = []string{
+	"encryption by the cluster secret",
+	"pausing a queue, overriding its settings, and ack quorums by policy",
+	"repairs of damaged messages, and the recovery of single groups",
+	"moves, retries and restores into queues with a length limit",
+	"delayed messages for streams and temporary queues",
+	"mirrors for older non-durable queues",
+	"a consumer's own pause before a retry",
+}
+
+// IsLevelHeld reports whether an operator holds the format level: see parameters.HeldFormatLevel. A number below the
+// current level remains from an earlier upgrade, for example in imported definitions. Any other value holds the level,
+// because a rise can't be undone.
+func (s *State) IsLevelHeld() bool {
+	value := s.parameters.Global(parameters.HeldFormatLevel)
+	if value == "" {
+		return false
+	}
+	level, err := strconv.ParseUint(strings.Trim(value, `"`), 10, 64)
+	return err != nil || level >= s.formatLevel
+}
+
+// NextFormatLevel returns the level that the cluster should have, given the highest one that all its brokers read. A
+// hold can't keep the cluster below LowestLevel.
+func (s *State) NextFormatLevel(readable uint64) uint64 {
+	if s.IsLevelHeld() {
+		readable = min(readable, LowestLevel)
+	}
+	return max(readable, s.formatLevel)
+}
 
 // FormatLevel returns the cluster's current level, which selects the data formats that brokers write.
 func (s *State) FormatLevel() uint64 { return s.formatLevel }

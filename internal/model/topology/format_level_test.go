@@ -2,9 +2,11 @@ package topology
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -34,6 +36,29 @@ func TestTheLevelOfANewerReleaseIsRefused(t *testing.T) {
 	for source, err := range map[string]error{"checkpoint": restoring, "entry": New().Apply(1, batch, new(Effects))} {
 		if err == nil || !strings.Contains(err.Error(), "start a newer release") {
 			t.Errorf("%s: %v, want an error that asks for a newer release", source, err)
+		}
+	}
+}
+
+func TestAHoldKeepsTheLevel(t *testing.T) {
+	for _, c := range []struct {
+		hold        string
+		level, want uint64
+	}{
+		{"", LowestLevel, FormatLevel},
+		{fmt.Sprint(LowestLevel), LowestLevel, LowestLevel},
+		{fmt.Sprintf(`"%d"`, LowestLevel), LowestLevel, LowestLevel},
+		{"true", LowestLevel, LowestLevel},
+		{fmt.Sprint(LowestLevel), LowestLevel - 1, LowestLevel},
+		{fmt.Sprint(LowestLevel - 1), LowestLevel, FormatLevel}, // It remains from an earlier upgrade.
+		{fmt.Sprint(FormatLevel), FormatLevel, FormatLevel},
+	} {
+		d := newDriver(t)
+		d.do(AppendRaiseFormatLevel(nil, c.level))
+		d.do(AppendPutParameter(nil, parameters.Parameter{Name: parameters.HeldFormatLevel, Value: c.hold}))
+		d.restart()
+		if got := d.state.NextFormatLevel(FormatLevel); got != c.want {
+			t.Errorf("with the hold %q, level %d is followed by %d, want %d", c.hold, c.level, got, c.want)
 		}
 	}
 }

@@ -254,7 +254,7 @@ func (p *protocolLoad) finish() {
 	p.must(p.sendSections(p.cluster.Brokers[0], last))
 	for name, accepted := range p.accepted {
 		p.t.Logf("%s accepted %d messages of AMQP 1.0", name, len(accepted))
-		p.must(p.withSession(p.cluster.Brokers[1], func(ctx context.Context, session *azure.Session) error {
+		p.must(p.withSession(p.cluster.Brokers[len(p.cluster.Brokers)/2], func(ctx context.Context, session *azure.Session) error {
 			return receiveSections(ctx, session, name, accepted)
 		}))
 	}

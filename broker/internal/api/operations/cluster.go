@@ -119,6 +119,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		}
 	}
 	v.Sites = s.Site.Describe()
+	v.Upgrade = s.describeUpgrade(v.FormatLevel)
 	v.ZoneRisks = placement.ZoneRisks(members)
 	var promotions []elect.Promotion
 	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions.Recent()
@@ -135,6 +136,18 @@ func (s *Source) Cluster() apitypes.Cluster {
 		v.Promotions = append(v.Promotions, shown)
 	}
 	return v
+}
+
+// describeUpgrade returns apitypes.Cluster.Upgrade. A cluster that is being founded has the level 0.
+func (s *Source) describeUpgrade(level uint64) *apitypes.Upgrade {
+	isHeld := s.Metadata.IsLevelHeld()
+	switch {
+	case level > 0 && level < topology.FormatLevel:
+		return &apitypes.Upgrade{Held: isHeld, Brokers: s.Membership.Peers.BelowFormatLevel(), Features: topology.AwaitingFeatures}
+	case isHeld:
+		return &apitypes.Upgrade{Held: true}
+	}
+	return nil
 }
 
 // addressOf returns the backbone address of the named broker.

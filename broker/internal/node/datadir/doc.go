@@ -8,6 +8,7 @@
 //	the backbone of a broker that began alone     opened.go
 //	whether plain text is still allowed           stage.go
 //	the cluster's time, and the wall clock's      time.go
+//	whether the former release has run since      rollback.go
 //	a recovery that is under way                  survive.go
 //
 // Each write is atomic and durable (directory.go). A checksummed second copy repairs a damaged file (shadows.go).

@@ -12,6 +12,12 @@ import (
 // write: see topology.FormatLevel.
 func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
+// IsLevelHeld reports whether an operator holds the format level.
+func (m *Store) IsLevelHeld() (isHeld bool) {
+	m.View(func(s *topology.State) { isHeld = s.IsLevelHeld() })
+	return isHeld
+}
+
 // ReachLowestLevel raises the cluster to at least topology.LowestLevel, the lowest format level that this release
 // writes. It then waits until the topology has that level and a member list.
 //
@@ -29,6 +35,7 @@ func (m *Store) ReachLowestLevel(ctx context.Context) error {
 		}
 		// Peers.FormatLevel is the highest level that all brokers read, or 0 while a broker is unreachable.
 		level := max(topology.LowestLevel, m.Cluster.Peers.FormatLevel())
+		m.View(func(s *topology.State) { level = s.NextFormatLevel(level) })
 		if _, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
 			return err
 		}

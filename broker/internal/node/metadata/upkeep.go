@@ -76,14 +76,14 @@ func (u *upkeep) alignMembers(s *topology.State, node *replicate.Node) {
 	}
 }
 
-// raiseFormatLevel proposes the highest format level that all brokers can read. It does nothing unless
-// this broker leads the topology.
+// raiseFormatLevel proposes the highest format level that all brokers can read, unless an operator holds the level. It
+// does nothing unless this broker leads the topology. A leader has applied all earlier entries, and so knows of a hold.
 func (u *upkeep) raiseFormatLevel(s *topology.State) {
 	// This release writes the levels from topology.LowestLevel up to topology.FormatLevel.
 	if u.loop.Term() == 0 || s.FormatLevel() >= topology.FormatLevel || u.proposing.Load() {
 		return
 	}
-	level := u.peers.FormatLevel()
+	level := s.NextFormatLevel(u.peers.FormatLevel())
 	if level <= s.FormatLevel() || level < topology.LowestLevel {
 		return
 	}

@@ -41,6 +41,16 @@ func (t *Table) FormatLevel() uint64 {
 	return level
 }
 
+// BelowFormatLevel returns the other brokers for which FormatLevel waits.
+func (t *Table) BelowFormatLevel() (names []string) {
+	for _, name := range t.layout.BothSites() {
+		if name != t.layout.Self() && t.LevelOf(name) < topology.FormatLevel {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // LevelOf returns the highest format level that another broker reads, or 0 if it is unreachable or kept out.
 func (t *Table) LevelOf(name string) uint64 {
 	p := t.get(name)

@@ -161,6 +161,10 @@ func (s *Service) reachLevel(ctx context.Context, p *plan) error {
 	if s.Metadata.FormatLevel() >= topology.RecoveryLevel {
 		return nil
 	}
+	if s.Metadata.IsLevelHeld() {
+		return apitypes.Refused("the recovery needs format level %d, which ends the way back to the former release: run mirrormq upgrade finish first",
+			topology.RecoveryLevel)
+	}
 	for _, name := range s.Cluster.Layout.BothSites() {
 		if _, runs := p.reports[name]; !runs && !slices.Contains(p.givenUp, name) && !slices.Contains(p.emptied, name) {
 			return apitypes.Refused("%s is down, and may have a release that can't recover single groups: start it with this one, or remove it", name)
