@@ -69,7 +69,8 @@ func (c *consumer) canReceive() bool {
 	if c.detached || c.forGet || c.pauses > 0 || c.channel.suspended {
 		return false
 	}
-	return (c.queue.active == nil || c.queue.active == c) && // No other consumer is the single active one.
+	return (c.queue.active == nil || c.queue.active == c) && // No other consumer is the single active one,
+		c.queue.successor == nil && // or is about to take over.
 		(c.MaxUnwritten == 0 || c.unwritten < c.MaxUnwritten) &&
 		(c.NoAck || c.Prefetch == 0 || c.unacked < c.Prefetch)
 }
@@ -178,6 +179,8 @@ type dispatchQueue struct {
 	exclusive    bool        // the queue has an exclusive consumer
 	bridges      int         // attached consumers of migrations (BridgePriority); they don't keep an exclusive one out
 	active       *consumer   // the single active consumer, if any
+	successor    *consumer   // a consumer that outranks the active one, if any: see single.go
+	yields       bool        // the queue is listed in activeConsumers.yielding
 	woken        []*consumer // consumers that were woken from channel.waiting since the last dispatch
 
 	pending       bool // the queue is listed in scheduler.pending

@@ -131,7 +131,7 @@ func TestAQueueWithDelayedMessagesIsNotEmpty(t *testing.T) {
 	s := newSide()
 	s.apply(time.Second, append(AppendCreate(nil, 1, Settings{}), delayedOps(2, MaxDelay, 1)...))
 	fx := s.apply(time.Hour, AppendDelete(AppendDelete(AppendDeleteEmpty(nil, 1, nil), 1, true), 1, false))
-	want := []OpResult{{0, DeleteEmpty, NotEmpty, 2}, {1, Delete, NotEmpty, 2}, {2, Delete, OK, 2}}
+	want := []OpResult{{Op: 0, Kind: DeleteEmpty, Code: NotEmpty, N: 2}, {Op: 1, Kind: Delete, Code: NotEmpty, N: 2}, {Op: 2, Kind: Delete, Code: OK, N: 2}}
 	if _, timer := s.d.NextDue(); !slices.Equal(fx.Results[0].Ops, want) || s.m.Live(1) || timer {
 		t.Errorf("got %v, live entry %v and timer %v; want %v, no entry and no timer", fx.Results[0].Ops, s.m.Live(1), timer, want)
 	}

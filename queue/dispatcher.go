@@ -138,9 +138,7 @@ func (d *Dispatcher) Detach(id ConsumerID) {
 	if c.Priority == BridgePriority {
 		c.queue.bridges--
 	}
-	if c.queue.active == c {
-		d.single.replace(c.queue)
-	}
+	d.single.leave(c)
 	// A consumer with unacked messages keeps its record until the last of them is settled or requeued.
 	if c.unacked == 0 {
 		d.owners.removeConsumer(c)

@@ -105,6 +105,8 @@ type OpResult struct {
 	// is the number of messages in the queue. If Code is TooOld, N is the producer's highest sequence. If a publish
 	// gets Full, N is the number of queues that dead-letter it instead; a repeated submission gets 0.
 	N uint64
+	// Queue is one of the queues for which an ordinary publish gets Full. It is 0 for a repeated submission.
+	Queue entry.QueueID
 }
 
 // IsDuplicate reports whether each queue of a publish has ignored it because of its deduplication key. That is no

@@ -51,7 +51,7 @@ func (e *enqueuer) enqueueOrdinary(ordinal int, op *Op, fx *Effects) {
 	case outcome.missing > 0 && outcome.missing == op.Queues():
 		fx.report(ordinal, op, NoQueue)
 	case outcome.refused:
-		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full, N: outcome.deadLettering})
+		fx.ops = append(fx.ops, OpResult{Op: ordinal, Kind: op.Kind, Code: Full, N: outcome.deadLettering, Queue: outcome.full})
 		e.sessions.rememberRefusal(ordinal)
 	case outcome.stored && numbered:
 		e.producers.remember(op, e.current.now)
@@ -62,11 +62,12 @@ func (e *enqueuer) enqueueOrdinary(ordinal int, op *Op, fx *Effects) {
 
 // offerOutcome says what the target queues have done with a publish.
 type offerOutcome struct {
-	missing       int    // the number of queues that don't exist
-	knewKey       int    // the number of queues that have the deduplication key from another publish
-	stored        bool   // a queue has stored the message
-	refused       bool   // a queue was full
-	deadLettering uint64 // the number of full queues that keep the message, in order to dead-letter it
+	missing       int           // the number of queues that don't exist
+	knewKey       int           // the number of queues that have the deduplication key from another publish
+	stored        bool          // a queue has stored the message
+	refused       bool          // a queue was full
+	deadLettering uint64        // the number of full queues that keep the message, in order to dead-letter it
+	full          entry.QueueID // the last of the full queues
 }
 
 // offerToQueues lets each target queue ignore a publish as a duplicate, refuse it, or store it. A retry may be new to
@@ -98,7 +99,7 @@ func (e *enqueuer) offerToQueues(op *Op, fx *Effects) offerOutcome {
 			fx.Deduplicated = append(fx.Deduplicated, q.id)
 			fx.Losses.turnedAway(e.current.index, q.id, op, figures.Duplicate)
 		case e.current.findsFull(q, op):
-			outcome.refused = true
+			outcome.refused, outcome.full = true, q.id
 			if e.overflow(q, op, fx) {
 				outcome.deadLettering++
 			}

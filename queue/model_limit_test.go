@@ -105,6 +105,9 @@ func (w *model) overflow(ordinal int, o modelOp, ref entry.Ref, r *Result, fx *E
 	w.rememberRefusal(ordinal, r)
 	for _, id := range o.queues {
 		q := w.queues[id]
+		if q != nil && w.refusesOp(id, o) {
+			r.Ops[len(r.Ops)-1].Queue = id
+		}
 		switch {
 		case q == nil:
 		case !w.refusesOp(id, o):

@@ -129,6 +129,7 @@ func (s *script) step(t *testing.T, td *datadriven.TestData) {
 			LimitsDeliveries: a.flag("returns"), DeliveryLimit: uint32(a.number("returns")),
 			LimitsLength: a.flag("length"), MaxLength: a.number("length"), LimitsBytes: a.flag("bytes"), MaxBytes: a.number("bytes"),
 			Overflow: Overflow(a.number("overflow")), MaxPriority: uint8(a.number("priorities")), SingleActive: a.flag("single"),
+			QuorumPriorities: a.flag("quorum"),
 		})
 		if !a.flag("unreserved") {
 			for rank := range a.number("priorities") + 1 { // Reserve ahead: most scripts don't test the high-water mark.
@@ -220,6 +221,7 @@ func (s *script) dispatcherStep(a args) {
 		}
 		s.precedence(a.consumer())
 	case "newly-active":
+		s.d.GiveWay(s.precedence)
 		s.d.NewlyActive(s.precedence)
 	case "detach":
 		s.d.Detach(a.consumer())

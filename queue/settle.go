@@ -286,7 +286,7 @@ func (ow *ownership) noteReady(dq *dispatchQueue, id uint64) {
 func (d *Dispatcher) closeQueue(dq *dispatchQueue) {
 	d.owners.forget(dq, entry.Range{First: 0, Last: math.MaxUint64}, nil)
 	d.pendingUse.count(dq)
-	dq.active = nil // Otherwise Detach would make another consumer the single active one.
+	dq.active, dq.successor = nil, nil // Otherwise Detach would make another consumer the single active one.
 	first := len(d.cancelled)
 	for _, c := range slices.Clone(dq.consumers) { // Clone, because the loop removes consumers from the slice.
 		if c.forGet { // This placeholder only held the answers to Get, so there is no consumer to cancel.

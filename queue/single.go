@@ -40,6 +40,10 @@ import (
 //	Recovered is called                          *2    *5    B
 //
 // If B reattached only after Recovered, A would stay active, and B would wait with a new number (rule 4).
+//
+// In a quorum queue, Consumer.Priority comes before the age, as in RabbitMQ. A waiting consumer whose priority exceeds
+// the active one's is the queue's successor. The active consumer then gets no more messages. Once it holds none, the
+// successor becomes active, and the former one waits with a new number. So no two consumers hold messages at once.
 
 // activeFlag is set in the precedence of consumers that became active.
 const activeFlag = 1 << 63
@@ -61,6 +65,21 @@ func precedes(a, b uint64) bool {
 	}
 }
 
+// outranks reports whether c has a higher priority than another consumer, in a queue where that counts.
+func (c *consumer) outranks(other *consumer) bool {
+	return c.queue.state.settings.QuorumPriorities && c.Priority > other.Priority
+}
+
+// comesBefore reports whether c becomes active before another consumer. One that was active comes first whatever its
+// priority, because it may hold messages.
+func (c *consumer) comesBefore(other *consumer) bool {
+	a, b := c.Consumer.Precedence, other.Consumer.Precedence
+	if !IsActive(a) && !IsActive(b) && (c.outranks(other) || other.outranks(c)) {
+		return c.outranks(other)
+	}
+	return precedes(a, b)
+}
+
 // Precedence returns a consumer's precedence, to be passed to the next leader as Consumer.Precedence.
 // The result is 0 if the consumer is unknown, or if its queue is not in single-active-consumer mode.
 func (d *Dispatcher) Precedence(id ConsumerID) uint64 {
@@ -76,7 +95,28 @@ func (d *Dispatcher) ActiveElsewhere(q entry.QueueID, ch ChannelID) bool {
 	return dq != nil && dq.active != nil && dq.active.Channel != ch
 }
 
-// NewlyActive calls fn for each consumer that Detach or Recovered has made active since the last
+// GiveWay lets successors take over from the active consumers that hold no more messages. It calls fn for each of the
+// latter, whose gateway must learn the new precedence. NewlyActive then reports the successors.
+func (d *Dispatcher) GiveWay(fn func(ConsumerID)) {
+	ac := &d.single
+	ac.yielding = slices.DeleteFunc(ac.yielding, func(dq *dispatchQueue) bool {
+		former := dq.active
+		if dq.successor != nil && former != nil && former.unacked == 0 && ac.isChoiceFinal(dq) {
+			ac.lastPrecedence++
+			former.Consumer.Precedence = ac.lastPrecedence
+			next := dq.successor
+			dq.successor = nil
+			ac.activate(next)
+			ac.newlyActive = append(ac.newlyActive, next.ID)
+			ac.scheduler.joinServiceQueue(next)
+			fn(former.ID)
+		}
+		dq.yields = dq.successor != nil
+		return !dq.yields
+	})
+}
+
+// NewlyActive calls fn for each consumer that Detach, Recovered or GiveWay has made active since the last
 // call. The consumer's precedence has changed, so the caller must notify the consumer's gateway
 // before dispatching. The previous active consumer's messages may not have been requeued yet. The
 // caller must pause the new consumer until those messages are ready.
@@ -100,6 +140,8 @@ type activeConsumers struct {
 	recovered      bool         // Dispatcher.Recovered was called
 	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
 	newlyActive    []ConsumerID // the consumers activated since the last call of Dispatcher.NewlyActive
+
+	yielding []*dispatchQueue // the queues that have had a successor since the last call of Dispatcher.GiveWay
 }
 
 // isChoiceFinal reports whether a choice of the queue's active consumer is final. A provisional choice becomes final at
@@ -121,9 +163,52 @@ func (ac *activeConsumers) setPrecedence(c *consumer) {
 		ac.activate(c)
 	case dq.active == nil: // A provisional choice gives no new number.
 		dq.active = c
-	case precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence):
+	case c.comesBefore(dq.active):
 		dq.active.leaveList() // The replaced consumer no longer waits for messages.
 		dq.active = c
+		ac.chooseSuccessor(dq)
+	default:
+		ac.offerAsSuccessor(c)
+	}
+}
+
+// offerAsSuccessor makes a consumer its queue's successor, if it outranks the active one and comes first among such.
+func (ac *activeConsumers) offerAsSuccessor(c *consumer) {
+	dq := c.queue
+	if c.forGet || c.detached || !c.outranks(dq.active) {
+		return
+	}
+	if next := dq.successor; next != nil && !c.outranks(next) && (next.outranks(c) || next.comesBefore(c)) {
+		return
+	}
+	dq.successor = c
+	dq.active.leaveList()
+	ac.scheduler.reports.noteChange(dq) // The queue's consumers can receive fewer messages now.
+	if !dq.yields {
+		dq.yields = true
+		ac.yielding = append(ac.yielding, dq)
+	}
+}
+
+// chooseSuccessor chooses a queue's successor anew. It takes O(n) time for a queue with n consumers.
+func (ac *activeConsumers) chooseSuccessor(dq *dispatchQueue) {
+	dq.successor = nil
+	if dq.active == nil {
+		return
+	}
+	for _, c := range dq.consumers {
+		ac.offerAsSuccessor(c)
+	}
+}
+
+// leave is called for a consumer that has detached.
+func (ac *activeConsumers) leave(c *consumer) {
+	switch dq := c.queue; c {
+	case dq.active:
+		ac.replace(dq)
+	case dq.successor:
+		ac.chooseSuccessor(dq)
+		ac.scheduler.joinServiceQueue(dq.active)
 	}
 }
 
@@ -159,10 +244,11 @@ func (ac *activeConsumers) replace(dq *dispatchQueue) {
 		if c.forGet || c.detached {
 			continue
 		}
-		if dq.active == nil || precedes(c.Consumer.Precedence, dq.active.Consumer.Precedence) {
+		if dq.active == nil || c.comesBefore(dq.active) {
 			dq.active = c
 		}
 	}
+	ac.chooseSuccessor(dq)
 	if dq.active == nil {
 		return
 	}

@@ -24,7 +24,7 @@ func (ch *Channel) SettleAnnotated(tag uint64, to Outcome, a entry.Annotations) 
 }
 
 // RequeueAfter is like Settle for one delivery, but the message pauses before its next delivery, in any queue. The
-// outcome is Requeued, Nacked or Released. The message gets the annotations, which may be empty. Like any requeue, the
+// outcome must requeue it. The message gets the annotations, which may be empty. Like any requeue, the
 // message gets no pause of its own in a transaction, in a stream, or below topology.ChosenPauseLevel.
 func (ch *Channel) RequeueAfter(tag uint64, to Outcome, pause time.Duration, a entry.Annotations) error {
 	d, known := ch.unacked.peek(tag)

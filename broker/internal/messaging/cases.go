@@ -23,7 +23,7 @@ func (s *Service) ClientCases(now time.Time) apitypes.ClientCases {
 // times. It uses the higher of the delivery's two counts: d.deliveries omits the requeues that don't count as failed
 // deliveries, and d.acquired has all requeues but is 0 for most messages. Deliveries to a link are not recorded.
 func (s *Service) noteRedelivery(d *delivery) {
-	to, returns := d.to, max(d.deliveries, uint32(d.acquired))
+	to, returns := d.to, d.returns()
 	if returns < incidents.ManyReturns || to.channel.conn.isLink {
 		return
 	}

@@ -133,13 +133,22 @@ func (s *channelQueue) reasonOfNacks() queue.Reason {
 
 // settle puts a message into the next submission to its group.
 func (s *channelQueue) settle(message entry.MessageID, to Outcome) {
+	if to == Returned {
+		to = Released
+		if s.reasonOfNacks() == queue.Nacked {
+			to = Nacked
+		}
+	}
 	s.add(message, to)
 	s.list()
 }
 
-// postpone is like settle, but the message pauses. REQUIRES: the outcome is Requeued, Nacked or Released, and the
-// queue is no stream.
+// postpone is like settle, but the message pauses. REQUIRES: the outcome requeues the message, and the queue is no
+// stream.
 func (s *channelQueue) postpone(message entry.MessageID, to Outcome, pause time.Duration) {
+	if to == Returned {
+		to = Released
+	}
 	s.noteOutcome(message, to)
 	why := queue.Failed
 	switch to {

@@ -83,7 +83,7 @@ type ConsumerSpec struct {
 	// loses the right to it. An exclusive queue needs no Source, because all its bindings count.
 	Source *Source
 	// Puller makes the consumer pull: see Channel.SetCredit. The consumer must then be the channel's first and only
-	// consumer.
+	// consumer, or follow one that has timed out.
 	Puller Puller
 	// Selects is a further filter for a stream's messages, as they are stored. One goroutine at a time calls it.
 	Selects func(stored []byte) bool
@@ -91,7 +91,7 @@ type ConsumerSpec struct {
 
 // Consume starts a consumer. Output that the callback sends precedes the first delivery.
 func (ch *Channel) Consume(ctx context.Context, m ConsumerSpec, started func(tag string)) error {
-	if m.Puller != nil {
+	if m.Puller != nil && ch.pull == nil {
 		ch.pull = &pullCredit{Puller: m.Puller}
 	}
 	if m.Queue == declare.ReplyTo {

@@ -50,6 +50,25 @@ func (cs *consumerSet) endDetached(s *consumer, why *amqp.Error, timedOut bool) 
 	}
 }
 
+// endPulling is like endDetached, for a consumer that pulls and has timed out.
+func (cs *consumerSet) endPulling(s *consumer) {
+	ch := s.channel
+	cs.outbox.Lock()
+	cs.unregister(s.id)
+	cs.dropTag(ch, s.tag)
+	cs.outbox.Unlock()
+	cs.outbox.SendInOrder(0, func(dst []byte) []byte {
+		switch {
+		case !ch.IsOpen():
+			return dst
+		case s.heldBack > 0: // The client has no room for these deliveries, so only the channel's end takes them back.
+			return ch.sink.AppendCancelled(dst, s.tag)
+		}
+		s.isActive = false
+		return ch.pull.AppendTimedOut(ch.pull.appendActivity(dst))
+	})
+}
+
 // endWithoutQueue removes a consumer whose queue is gone, drops its parked deliveries, and tells the client. The
 // flag "unseen" says that the queue ended while the consumer had no leader, so no leader has reported a deletion.
 func (cs *consumerSet) endWithoutQueue(s *consumer, unseen bool) {

@@ -25,6 +25,7 @@ import (
 //  5. The consumer is detached. Only now can another consumer become the single active consumer, and
 //     that consumer gets the requeued messages first.
 //  6. The client gets a cancel. Some clients ignore cancels, so the protocol may close the channel (CancelWatcher).
+//     A client that pulls from a quorum queue keeps its channel and its credit instead (Puller.AppendTimedOut).
 
 // subscription identifies a consumer, or a channel's Get from one queue. It stays the same when the
 // queue is relocated.
@@ -109,7 +110,11 @@ func (ch *Channel) timeOut(from *channelQueue, timeout time.Duration) {
 	}
 	c.log.Info("consumer timed out", "channel", ch.number, "consumer", s.tag, "queue", s.queue.Name, "timeout", timeout)
 	s.detach()
-	c.consumers.endDetached(s, why, true)
+	if ch.pull != nil && s.queue.Type == "quorum" {
+		c.consumers.endPulling(s)
+	} else {
+		c.consumers.endDetached(s, why, true)
+	}
 }
 
 // detach waits until the group has stopped delivering to the consumer.

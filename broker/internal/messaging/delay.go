@@ -1,11 +1,14 @@
 package messaging
 
 import (
+	"time"
+
 	"context"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
+	"github.com/mirrormq/mirrormq/queue"
 )
 
 // noteDelay tells the router whether the arriving publish has a delay, because that may change its route.
@@ -46,4 +49,10 @@ func (p *Publisher) takeDelay(properties amqp.RawProperties) amqp.RawProperties 
 	// The publish has x-delay. The stored value is negated, so that the message isn't delayed again when it is
 	// passed on.
 	return c.rewriter.withNegatedDelay(properties, header)
+}
+
+// Until returns the time until a client's due time, which is in milliseconds since 1970. It returns 0 for a past one.
+func (s *Service) Until(due int64) time.Duration {
+	now := s.config.Clock.Date().UnixMilli()
+	return time.Duration(min(max(due, now)-now, queue.MaxDelay.Milliseconds())) * time.Millisecond
 }

@@ -31,29 +31,32 @@ type delivery struct {
 	isMark bool
 }
 
-// History returns how often the message has come back to its queue. The queue may have counted only the failed
-// deliveries, so Returns is the higher of the two counts. Call History only within Sink.AppendDelivery or
+// History returns how often the message has come back to its queue. Call it only within Sink.AppendDelivery or
 // Puller.Encode.
 func (d *Delivery) History() convert.History {
-	return convert.History{Redelivered: d.Redelivered, Returns: max(d.of.deliveries, uint32(d.of.acquired)), Failures: d.of.deliveries}
+	return convert.History{Redelivered: d.Redelivered, Returns: d.of.returns(), Failures: d.of.deliveries}
 }
+
+// returns counts all requeues of the message. The queue may have counted only the failed deliveries.
+func (d *delivery) returns() uint32 { return max(d.deliveries, uint32(d.acquired)) }
 
 // withCounts adds the headers that count how often a message has come back to its queue:
 //
-//   - A quorum queue adds x-delivery-count, as in RabbitMQ.
-//   - A queue with delayed retry adds x-delivery-count and x-acquired-count.
+//   - A quorum queue adds x-delivery-count and x-acquired-count, as in RabbitMQ 4.3. So does a queue with delayed retry.
 //   - Other queues add none, although they count too. Some libraries refuse a header that is not text.
 func (d *delivery) withCounts(properties []byte) []byte {
 	add := func(name string, n int64) {
 		properties = amqp.RawProperties(properties).AppendWithInteger(make([]byte, 0, len(properties)+32), name, n)
 	}
 	retry := queueargs.Retry(d.to.queue)
-	retries := d.acquired > 0 && retry.Enabled()
-	if d.deliveries > 0 && (retries || d.to.queue.Type == "quorum") {
+	if d.to.queue.Type != "quorum" && (d.acquired == 0 || !retry.Enabled()) {
+		return properties
+	}
+	if d.deliveries > 0 {
 		add("x-delivery-count", int64(d.deliveries))
 	}
-	if retries && !d.to.channel.conn.isLink { // A link would pass the header on.
-		add("x-acquired-count", int64(d.acquired))
+	if d.returns() > 0 && !d.to.channel.conn.isLink { // A link would pass the header on.
+		add("x-acquired-count", int64(d.returns()))
 	}
 	return properties
 }

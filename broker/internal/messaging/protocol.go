@@ -96,6 +96,13 @@ type CancelWatcher interface {
 	WatchCancel(why *amqp.Error, timedOut bool)
 }
 
+// FullWatcher is a Sink that tells its client why a publish has failed.
+type FullWatcher interface {
+	// WatchFull precedes the nack of a publish that a full queue has refused. The queue's name is "" if it is unknown. A
+	// publish may cause a call for each of its groups. The rules for an Encode apply.
+	WatchFull(tag uint64, queue string)
+}
+
 // RightsChecker is a Peer with subscriptions that are no consumers of its own channels.
 type RightsChecker interface {
 	// CheckRights ends the subscriptions that the user may no longer have: see revocation.go. The reader calls it.

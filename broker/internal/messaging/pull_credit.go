@@ -1,6 +1,10 @@
 package messaging
 
-import "math"
+import (
+	"math"
+
+	"github.com/mirrormq/mirrormq/queue"
+)
 
 // A consumer of AMQP 1.0 pulls: it gets only as many messages as its client has asked for, and settling gives no
 // credit. There are two accounts:
@@ -62,6 +66,12 @@ type Puller interface {
 	// AppendCredit answers Channel.SetCredit with the number of deliveries so far, and the credit that is left.
 	// It returns false if the answer must wait until Channel.ResumeCredit.
 	AppendCredit(dst []byte, count, credit uint32, drained bool) (extended []byte, done bool)
+	// AppendActivity says whether the consumer is the single active consumer of its quorum queue. It follows the first
+	// call of Channel.SetCredit, and each change. Its other arguments and its results are as in AppendCredit.
+	AppendActivity(dst []byte, count, credit uint32, isActive bool) (extended []byte, done bool)
+	// AppendTimedOut says that a quorum queue has taken its messages back because of the consumer timeout. The consumer
+	// has ended, but Channel.Consume may start another one, which gets the rest of the credit.
+	AppendTimedOut(dst []byte) []byte
 }
 
 // pullCredit is the account of a channel's one consumer that pulls. The writer owns it.
@@ -71,6 +81,9 @@ type pullCredit struct {
 	credit    Credit
 	drain     bool // the latest SetCredit has asked to drain
 	answerDue bool // the client still waits for Puller.AppendCredit
+	isSet     bool // the client has called SetCredit
+	// told is what Puller.AppendActivity has last said, if hasTold is set.
+	told, hasTold bool
 }
 
 // pulled is a consumer's part of the account. The writer owns it.
@@ -78,6 +91,7 @@ type pulled struct {
 	granted   int  // credit that the group has got, and whose deliveries are not appended yet
 	asking    bool // the group has yet to give its unused credit back: see reclaim
 	exhausted bool // a drain has found no more messages
+	isActive  bool // the consumer is its queue's single active consumer
 }
 
 // left returns how many more messages the client wants.
@@ -91,6 +105,7 @@ func (ch *Channel) SetCredit(count, credit uint32, drain, echo bool) {
 	l := ch.pull
 	ch.conn.SendInOrder(0, func(dst []byte) []byte {
 		l.credit.Set(count, credit)
+		l.isSet = true
 		// An earlier echo that is unanswered still needs its answer. An earlier drain doesn't, because this call
 		// replaces that drain.
 		owesEcho := l.answerDue && !l.drain
@@ -111,6 +126,7 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 		return dst
 	}
 	s.regulate()
+	dst = l.appendActivity(dst)
 	if !s.mayAnswer() {
 		return dst
 	}
@@ -121,6 +137,31 @@ func (ch *Channel) ResumeCredit(dst []byte) []byte {
 	dst, done := l.AppendCredit(dst, l.credit.Count, l.credit.Left, l.drain)
 	l.answerDue = !done
 	return dst
+}
+
+// appendActivity calls Puller.AppendActivity if that has news.
+func (l *pullCredit) appendActivity(dst []byte) []byte {
+	s := l.consumer
+	if !l.isSet || (l.hasTold && l.told == s.isActive) || s.queue.Type != "quorum" || s.queue.Arguments["x-single-active-consumer"] != true {
+		return dst
+	}
+	dst, done := l.AppendActivity(dst, l.credit.Count, l.credit.Left, s.isActive)
+	if done {
+		l.told, l.hasTold = s.isActive, true
+	}
+	return dst
+}
+
+// activated implements gateway.Receiver.Activated.
+func (cs *consumerSet) activated(id queue.ConsumerID, isActive bool) {
+	s := cs.consumerByID(id)
+	if s == nil || s.channel.pull == nil {
+		return
+	}
+	cs.outbox.SendInOrder(0, func(dst []byte) []byte {
+		s.isActive = isActive
+		return s.channel.ResumeCredit(dst)
+	})
 }
 
 // mayAnswer reports whether a due answer to SetCredit can be sent. The group must hold no more credit than the client has

@@ -32,6 +32,9 @@ const (
 	SetAside
 	// AckedByReceipt ends a delivery whose message a transaction has removed: see Receipt. It is not counted again.
 	AckedByReceipt
+	// Returned is a client's own release. It is Nacked in a queue with delayed retry, and Released in any other. So it
+	// never counts as a failed delivery, but the message may pause.
+	Returned
 )
 
 // Settle settles the delivery with the given tag. If multiple is set, it also settles all earlier

@@ -154,6 +154,7 @@ func (s *submission) answer(o raftgroup.Outcome) {
 		o.Ops = withoutQueues(s.confirms)
 	}
 	if len(o.Ops) > 0 {
+		s.tellOfFullQueues(o.Ops)
 		o.Ops = from.inFlight.refuseOrphans(s.confirms, o.Ops)
 	}
 	if len(o.Ops) > 0 && o.Err == nil {
@@ -177,6 +178,28 @@ func (s *submission) answer(o raftgroup.Outcome) {
 	}
 	if isTransaction {
 		s.result(s.resultOf(&o))
+	}
+}
+
+// tellOfFullQueues calls FullWatcher.WatchFull for the publishes that full queues have refused.
+func (s *submission) tellOfFullQueues(results []queue.OpResult) {
+	finder := rangeFinder{s.confirms}
+	for _, result := range results {
+		r := finder.find(result.Op)
+		if r == nil || result.Code != queue.Full {
+			continue
+		}
+		watcher, watches := r.to.unsent.Encoder.(FullWatcher)
+		if !watches {
+			continue
+		}
+		var name string
+		s.buffer.submitter.service.metadata.View(func(state *topology.State) {
+			if q := state.QueueByID(result.Queue); q != nil {
+				name = q.Name
+			}
+		})
+		watcher.WatchFull(r.first+uint64(result.Op-r.op), name)
 	}
 }
 

@@ -63,7 +63,7 @@ func (s *submitter) buffer(id entry.GroupID) *groupBuffer {
 		return nil
 	}
 	b := &groupBuffer{submitter: s, id: id, group: group, window: outbox.GroupWindow{Shared: s.service.windows.Of(id)}}
-	b.receiver.Deliver, b.receiver.Cancelled = s.consumers.deliver, s.cancelled
+	b.receiver.Deliver, b.receiver.Cancelled, b.receiver.Activated = s.consumers.deliver, s.cancelled, s.consumers.activated
 	if s.buffers.byID == nil {
 		s.buffers.byID = make(map[entry.GroupID]*groupBuffer)
 	}

@@ -22,7 +22,7 @@ func TestOnlyDelayedRetryShowsTheReturnsThatAreNoFailures(t *testing.T) {
 		released, rejected string
 	}{
 		"classic": {nil, "map[]", "map[]"},
-		"quorum":  {amqp091.Table{"x-queue-type": "quorum"}, "map[]", "map[x-delivery-count:1]"},
+		"quorum":  {amqp091.Table{"x-queue-type": "quorum"}, "map[x-acquired-count:1]", "map[x-acquired-count:2 x-delivery-count:1]"},
 		"retry":   {retrying("all", shortPause, amqp091.Table{}), "map[x-acquired-count:1]", "map[x-acquired-count:2 x-delivery-count:1]"},
 	} {
 		c.Declare(name, q.arguments)

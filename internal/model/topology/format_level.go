@@ -86,6 +86,9 @@ const ChosenPauseLevel = 8
 // streamKeysLevel is the format level from which a stream may have queue.Settings.Deduplication.
 const streamKeysLevel = 8
 
+// FullQueueLevel is the format level from which a result between brokers may have queue.OpResult.Queue.
+const FullQueueLevel = 8
+
 // KeepLevel is the format level from which the log says which dead messages are kept: see queue.AppendKeep.
 const KeepLevel = 8
 

@@ -31,6 +31,7 @@ var knownDifferences = []known{
 	{"- **[Dead letters]", nil},             // None goes to a queue that may refuse it.
 	{"- **A deletion with if-empty**", nil}, // A script sets it only while the queue has no unacked message.
 	{"| [consumer timeout]", fields("consumers/consumer_timeout")},
+	{"- **`x-acquired-count`**", fields("(headers|dead letter)/x-acquired-count")},
 	{"- **`CC`.**", fields("dead letter/CC")},
 	{"- **A nack**", fields("basic.nack/(Multiple|Requeue)")},
 	{"- **A quorum queue's consumer count**", fields("(quorum|queue.declare-ok)/ConsumerCount")},

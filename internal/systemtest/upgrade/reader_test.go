@@ -138,14 +138,15 @@ func (r *reader) read(broker int, q *queueState) {
 		if want.Redelivered == "perhaps" {
 			want.Redelivered = got.Redelivered
 		}
+		if q.isQuorum() { // Releases up to 0.7.0 showed this count only with delayed retry.
+			want.Acquired = max(want.Acquired, want.Returns)
+		}
 		if a, b := asText(r.t, got), asText(r.t, want.withoutProducer()); a != b {
 			r.t.Errorf("queue %s in %s, read through broker %d: message %d is\n%s\nwant\n%s", q.Name, q.Vhost, broker+1, i+1, a, b)
 		}
 		want.Redelivered = "yes"
 		if q.isQuorum() || q.retries() {
 			want.Returns++
-		}
-		if q.retries() {
 			want.Acquired++
 		}
 	}

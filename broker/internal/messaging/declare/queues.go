@@ -56,7 +56,7 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	c := d.Client
 	reserved := topology.CheckNewQueueName(m.Name) // Check this first: a generated name may have a reserved prefix.
 	if m.Name == "" {
-		m.Name = c.generateQueueName(&m)
+		m.Name, reserved = c.generateQueueName(&m)
 	}
 	wanted := d.wantedQueue(&m)
 	var inTheWay conflict
@@ -131,17 +131,27 @@ func (c conflict) remove(ctx context.Context, metadata Metadata) error {
 	return nil
 }
 
-// generateQueueName returns a name for a queue that the client has not named: see QueueSpec.OtherPrefix.
-func (c *Client) generateQueueName(m *QueueSpec) string {
+// generateQueueName returns a name for a queue that the client has not named: see QueueSpec.OtherPrefix. As in
+// RabbitMQ 4.4, the argument x-name-prefix takes the place of "amq.gen".
+func (c *Client) generateQueueName(m *QueueSpec) (string, *amqp.Error) {
+	const maxPrefix = 64
+	prefix, _ := m.Arguments["x-name-prefix"].(string)
+	if len(prefix) > maxPrefix {
+		return "", amqp.PreconditionFailed("x-name-prefix has %d bytes, but may have at most %d", len(prefix), maxPrefix)
+	}
+	if prefix != "" && prefix != "amq.gen" {
+		name := GeneratedName(topology.StripName(prefix) + "-")
+		return name, topology.CheckNewQueueName(name)
+	}
 	name := GeneratedName("amq.gen-")
 	needs := []users.Action{users.Configure}
 	if m.ForSubscriber {
 		needs = append(needs, users.Read)
 	}
 	if m.OtherPrefix != "" && c.Access.May(name, needs...) != nil {
-		return GeneratedName(topology.StripName(m.OtherPrefix))
+		return GeneratedName(topology.StripName(m.OtherPrefix)), nil
 	}
-	return name
+	return name, nil
 }
 
 // wantedQueue returns the record that a declaration asks for.

@@ -188,7 +188,7 @@ func (c *connection) callAttend() {
 	c.Socket.Interrupt()
 }
 
-// attend ends the links that have failed meanwhile, and follows the alarms. It costs O(links).
+// attend resumes links after a timeout, ends those that have failed, and follows the alarms. It costs O(links).
 func (c *connection) attend(ctx context.Context) {
 	c.attention.Store(false)
 	if c.alarmBytes > 0 && !c.alarmed.Load() {
@@ -200,6 +200,7 @@ func (c *connection) attend(ctx context.Context) {
 			continue
 		}
 		for _, l := range s.links {
+			l.resumeAfterTimeout(ctx)
 			if f := l.failure.Load(); f != nil && !l.detached {
 				s.report(ctx, l, f)
 			}

@@ -25,13 +25,14 @@ const maxDescription = 350
 type fault struct {
 	scope                  scope
 	condition, description string
+	info                   []byte // an encoded map, or nil
 }
 
 func (f *fault) Error() string { return f.condition + ": " + f.description }
 
 func faultf(ends scope, condition, format string, args ...any) *fault {
 	description := fmt.Sprintf(format, args...)
-	return &fault{ends, "amqp:" + condition, strings.ToValidUTF8(description[:min(len(description), maxDescription)], "?")}
+	return &fault{scope: ends, condition: "amqp:" + condition, description: strings.ToValidUTF8(description[:min(len(description), maxDescription)], "?")}
 }
 
 // encoded returns the error as a field, or nil for a nil fault.
@@ -39,7 +40,11 @@ func (f *fault) encoded() []byte {
 	if f == nil {
 		return nil
 	}
-	return amqp10.NewComposite(nil, amqp10.Error).Symbol(f.condition).Text(f.description).End()
+	b := amqp10.NewComposite(nil, amqp10.Error).Symbol(f.condition).Text(f.description)
+	if f.info != nil {
+		b = b.Encoded(f.info)
+	}
+	return b.End()
 }
 
 // faultOf translates an error of package messaging.

@@ -3,6 +3,7 @@ package amqp10server
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
@@ -43,6 +44,11 @@ type link struct {
 
 	detached bool                  // the broker has sent detach, and waits for the client's
 	failure  atomic.Pointer[fault] // what another goroutine has found
+
+	spec     *messaging.ConsumerSpec // nil unless the link has got a consumer
+	timedOut atomic.Bool             // that consumer has ended: see timeout.go
+	full     sync.Map                // the names of full queues, by the tags of publishes whose nacks are due
+
 	incoming
 	outgoing
 	responder

@@ -2,6 +2,7 @@ package amqp10server
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
@@ -18,9 +19,41 @@ func (s sink) AppendAck(dst []byte, tag uint64, multiple bool) []byte {
 }
 
 func (s sink) AppendNack(dst []byte, tag uint64) []byte {
-	cause := cmp.Or(s.conn.QuorumShortage(), "a queue is full, is deleted, or has had no leader in time")
-	why := faultf(ofLink, "resource-limit-exceeded", "%s: send the message again", cause)
-	return s.answer(dst, tag, false, amqp10.Rejected, why)
+	noted, isFull := s.full.LoadAndDelete(tag)
+	queue, _ := noted.(string)
+	if queue == "" && s.sendsToQueue() {
+		queue = string(s.target.key)
+	}
+	return s.answer(dst, tag, false, amqp10.Rejected, refusalOf(queue, isFull, s.conn.QuorumShortage()))
+}
+
+// WatchFull implements messaging.FullWatcher.
+func (s sink) WatchFull(tag uint64, queue string) { s.full.Store(tag, queue) }
+
+// refusalOf returns the error of a nack, with the words and the details of RabbitMQ 4.3. The queue is "" if it is unknown.
+// The shortage is the result of Connection.QuorumShortage.
+func refusalOf(queue string, isFull bool, shortage string) *fault {
+	queue = strings.ToValidUTF8(queue, "?")
+	subject := "a queue"
+	if queue != "" {
+		subject = "queue '" + queue + "'"
+	}
+	description, reason := subject+" exceeded maximum length", "maxlen"
+	if !isFull {
+		description = cmp.Or(shortage, subject+" is deleted, or has had no leader in time") + ": send the message again"
+		reason = "unavailable"
+	}
+	info, start := amqp10.BeginCompound(nil)
+	info = amqp10.AppendSymbol(amqp10.AppendSymbol(info, "reason"), reason)
+	pairs := 1
+	if queue != "" {
+		info = amqp10.AppendString(amqp10.AppendSymbol(info, "queue"), queue)
+		pairs++
+	}
+	room := max(maxDescription-len(info), 0) // The details share the description's room in the frame.
+	f := faultf(ofLink, "resource-limit-exceeded", "%s", description[:min(len(description), room)])
+	f.info = amqp10.EndMap(info, start, pairs)
+	return f
 }
 
 // AppendReturn releases the message that the reader is publishing. An ack follows each return. The message must

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -36,8 +37,10 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 	if len(l.name) <= 255 {
 		spec.Tag = l.name
 	}
-	if priority, ok := amqp.Integer(convert.ToField(attach[attachProperties].Lookup("rabbitmq:priority"))); ok {
-		spec.Arguments["x-priority"] = priority
+	for _, name := range [...]string{"priority", "consumer-timeout"} {
+		if n, ok := amqp.Integer(convert.ToField(attach[attachProperties].Lookup("rabbitmq:" + name))); ok {
+			spec.Arguments["x-"+name] = n
+		}
 	}
 	var declares bool
 	switch dynamic := source[terminusDynamic].IsTrue(); {
@@ -71,6 +74,7 @@ func (l *link) attachSource(ctx context.Context, attach *amqp10.Fields) (answer 
 		return nil, err
 	}
 	l.conn.receives = true
+	l.spec = &spec
 	if answer == nil {
 		answer = dynamicTerminus(amqp10.Source, l.ReplyQueue(), volatileQueue)
 	}
@@ -181,7 +185,7 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	state := f[dispositionState]
 	var details amqp10.Fields
 	descriptor := state.Composite(&details)
-	outcome := messaging.Released
+	outcome := messaging.Returned
 	switch {
 	case int32(last-first) < 0:
 		return faultf(ofSession, "invalid-field", "a disposition's last (%d) precedes its first (%d)", last, first)
@@ -200,17 +204,24 @@ func (s *session) dispose(f *amqp10.Fields) error {
 		return nil
 	}
 	var annotations entry.Annotations
+	var pause time.Duration
 	if descriptor == amqp10.Modified {
 		annotations = s.conn.annotationsIn(details[modifiedAnnotations])
+		pause = s.conn.pauseIn(details[modifiedAnnotations])
 	}
 	for _, d := range s.unsettled.take(first, last) {
 		d.link.Await()
 		switch {
 		case !d.link.IsOpen():
+		case pause > 0 && outcome != messaging.Rejected:
+			_ = d.link.RequeueAfter(d.tag, outcome, pause, annotations) // It fails as Settle does.
 		case annotations != "":
 			d.link.SettleAnnotated(d.tag, outcome, annotations)
 		default:
 			_ = d.link.Settle(d.tag, false, outcome) // It fails only for a delivery that has timed out.
+		}
+		if d.link.timedOut.Load() {
+			s.conn.attention.Store(true) // The link may go on now.
 		}
 	}
 	if settled {
@@ -222,6 +233,18 @@ func (s *session) dispose(f *amqp10.Fields) error {
 	}
 	s.conn.sendFrame(s.frame(nil, amqp10.Disposition).Bool(false).Uint(first).Uint(last).Bool(true).Encoded(state.Encoded()).EndFrame())
 	return nil
+}
+
+// pauseIn returns the time until the x-opt-delivery-time among an outcome's annotations, or 0.
+func (c *connection) pauseIn(annotations amqp10.Value) time.Duration {
+	v := annotations.Lookup("x-opt-delivery-time")
+	at, isNumber := amqp.Integer(convert.ToField(v))
+	if v.Kind == amqp10.Timestamp {
+		at = v.Int()
+	} else if !isNumber {
+		return 0
+	}
+	return c.server.Transport.Service.Until(at)
 }
 
 // annotationsIn returns those annotations of an outcome that a queue can keep. It logs a connection's first loss.
@@ -293,17 +316,27 @@ func messageOf(d *messaging.Delivery) convert.Message {
 }
 
 func (s sink) AppendCredit(dst []byte, count, credit uint32, drained bool) ([]byte, bool) {
-	o := &s.session.out
-	if o.isWithinMessage() { // The answer must follow the link's last transfer.
-		if !slices.Contains(o.owed, s.link) {
-			o.owed = append(o.owed, s.link)
+	return s.appendFlow(dst, func(o *output) []byte { return o.appendCredit(dst, s.link, count, credit, drained) })
+}
+
+func (s sink) AppendActivity(dst []byte, count, credit uint32, isActive bool) ([]byte, bool) {
+	return s.appendFlow(dst, func(o *output) []byte { return o.appendActivity(dst, s.link, count, credit, isActive) })
+}
+
+// appendFlow returns the callback's flow, which must follow the link's last transfer. It returns false if the flow must
+// wait for that.
+func (l *link) appendFlow(dst []byte, flow func(*output) []byte) ([]byte, bool) {
+	o := &l.session.out
+	if o.isWithinMessage() {
+		if !slices.Contains(o.owed, l) {
+			o.owed = append(o.owed, l)
 		}
 		return dst, false
 	}
-	if s.conn.closed.Load() {
+	if l.conn.closed.Load() {
 		return dst, true
 	}
-	return o.appendCredit(dst, s.link, count, credit, drained), true
+	return flow(o), true
 }
 
 func (s sink) AppendDelivery(dst []byte, d messaging.Delivery) []byte {

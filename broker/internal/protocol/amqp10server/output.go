@@ -67,6 +67,13 @@ func (o *output) appendCredit(dst []byte, l *link, count, credit uint32, drained
 	return o.beginFlow(dst).Uint(l.handle).Uint(count).Uint(credit).Null(1).Bool(drained).EndFrame()
 }
 
+// appendActivity appends a flow that says whether a link is its queue's single active consumer.
+func (o *output) appendActivity(dst []byte, l *link, count, credit uint32, isActive bool) []byte {
+	properties, start := amqp10.BeginCompound(nil)
+	properties = amqp10.AppendBool(amqp10.AppendSymbol(properties, "rabbitmq:active"), isActive)
+	return o.beginFlow(dst).Uint(l.handle).Uint(count).Uint(credit).Null(3).Encoded(amqp10.EndMap(properties, start, 1)).EndFrame()
+}
+
 // setLimit takes the client's new window, and appends what has waited for it.
 func (o *output) setLimit(dst []byte, limit uint32) []byte {
 	o.limit = limit

@@ -10,7 +10,7 @@ import (
 )
 
 // CompatibleVersion is the RabbitMQ version whose AMQP 1.0 clients can expect. They choose features by it.
-const CompatibleVersion = "4.2.5"
+const CompatibleVersion = "4.3.0"
 
 // The limits that the broker announces.
 const (

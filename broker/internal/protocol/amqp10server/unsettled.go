@@ -63,6 +63,25 @@ func (u *unsettled) take(first, last uint32) []delivered {
 	return u.taken
 }
 
+// idsOf returns the ids of a link's deliveries.
+func (u *unsettled) idsOf(l *link) (ids []uint32) {
+	u.Lock()
+	defer u.Unlock()
+	for _, d := range u.list {
+		if d.link == l {
+			ids = append(ids, d.id)
+		}
+	}
+	return ids
+}
+
+// has reports whether a link has a delivery.
+func (u *unsettled) has(l *link) bool {
+	u.Lock()
+	defer u.Unlock()
+	return slices.ContainsFunc(u.list, func(d delivered) bool { return d.link == l })
+}
+
 // compact drops the entries that are settled. REQUIRES: the lock is held.
 func (u *unsettled) compact() {
 	u.list = slices.DeleteFunc(u.list, func(d delivered) bool { return d.link == nil })

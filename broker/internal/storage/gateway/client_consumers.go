@@ -20,6 +20,8 @@ type Receiver struct {
 	// queue ended while the consumer was attached to no leader. Either the group was lost with its broker
 	// (Client.MarkGone), or the leader refused the consumer when the session resumed.
 	Cancelled func(id queue.ConsumerID, unseen bool)
+	// Activated is called when a consumer becomes its queue's single active consumer, or ceases to be that. It may be nil.
+	Activated func(id queue.ConsumerID, isActive bool)
 }
 
 // GetReply answers basic.get. GetReply.Found is false if the queue is empty.

@@ -71,15 +71,7 @@ func (c *Client) receiveAndUnlock(m groupmsg.Message) {
 			c.mu.Unlock()
 			return
 		}
-		answered := c.mu.takeAnswered(m.Call, body)
-		if answered == nil {
-			c.mu.Unlock()
-			return
-		}
-		got := body.Got()
-		c.Inline.put(got.Deliveries, got.Bodies)
-		c.mu.Unlock()
-		answered.answer(c, body)
+		c.replyAndUnlock(m.Call, body)
 	case groupmsg.Reassigned:
 		c.mu.reassigned(body)
 		c.mu.Unlock()
@@ -97,6 +89,24 @@ func (c *Client) receiveAndUnlock(m groupmsg.Message) {
 		c.mu.Unlock()
 	default:
 		c.mu.Unlock()
+	}
+}
+
+// replyAndUnlock handles the reply to a call, or a notice of a consumer's new rank. REQUIRES: mu held.
+func (c *Client) replyAndUnlock(number uint64, reply *groupmsg.Reply) {
+	rank := reply.Attached()
+	activated := c.mu.consumers.activationBy(rank)
+	answered := c.mu.takeAnswered(number, reply)
+	if answered != nil {
+		got := reply.Got()
+		c.Inline.put(got.Deliveries, got.Bodies)
+	}
+	c.mu.Unlock()
+	if activated != nil {
+		activated.Activated(rank.Consumer, queue.IsActive(rank.Precedence))
+	}
+	if answered != nil {
+		answered.answer(c, reply)
 	}
 }
 

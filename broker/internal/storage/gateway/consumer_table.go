@@ -76,6 +76,15 @@ func (t *consumerTable) forget(id queue.ConsumerID) {
 	}
 }
 
+// activationBy returns the Receiver that must learn that a reply changes whether a consumer is active, or nil.
+func (t *consumerTable) activationBy(a groupmsg.Attached) *Receiver {
+	f := t.all[a.Consumer]
+	if f == nil || f.to.Activated == nil || queue.IsActive(f.Precedence) == queue.IsActive(a.Precedence) {
+		return nil
+	}
+	return f.to
+}
+
 // noteAttached records a consumer's rank among single active consumers, which the next leader needs.
 func (t *consumerTable) noteAttached(a groupmsg.Attached) {
 	if f := t.all[a.Consumer]; f != nil {

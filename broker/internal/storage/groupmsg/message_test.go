@@ -276,6 +276,15 @@ func TestEachKindIsRecorded(t *testing.T) {
 	}
 }
 
+func TestARefusalKeepsItsQueue(t *testing.T) {
+	want := []queue.OpResult{{Op: 1, Kind: queue.Enqueue, Code: queue.Full, N: 1, Queue: 1 << 60}, someResults[0]}
+	got, err := Parse(Message{Group: 1, Body: Results{{2, raftgroup.Outcome{Ops: want}}}}.Append(nil))
+	testsupport.Must(t, err)
+	if ops := got.Body.(Results)[0].Outcome.Ops; !slices.Equal(ops, want) {
+		t.Errorf("got %+v, want %+v", ops, want)
+	}
+}
+
 func TestATimeRequestThatNamesAQueueIsOfAnOldMove(t *testing.T) {
 	f := frame{kind: kindTime, queue: 2, n: 4, m: 3}
 	if got := f.body(); describe(got) != describe(OldMove{Queue: 2}) {

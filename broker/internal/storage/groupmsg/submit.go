@@ -93,10 +93,29 @@ func (r *Result) append(dst []byte) []byte {
 		ops = varint.AppendBytes(append(ops, byte(o.Topology[i].Code)), o.Topology[i].Name)
 	}
 	for _, op := range o.Ops {
-		ops = append(binary.AppendUvarint(ops, uint64(op.Op)), byte(op.Kind), byte(op.Code))
-		ops = binary.AppendUvarint(ops, op.N)
+		ops = appendOpResult(ops, op)
 	}
 	return varint.AppendBytes(varint.AppendBytes(dst, ""), ops)
+}
+
+// withQueue is set in the code of an op's result that ends with a queue's id. It needs topology.FullQueueLevel.
+const withQueue = 0x80
+
+func appendOpResult(dst []byte, op queue.OpResult) []byte {
+	dst = append(binary.AppendUvarint(dst, uint64(op.Op)), byte(op.Kind))
+	if op.Queue == 0 {
+		return binary.AppendUvarint(append(dst, byte(op.Code)), op.N)
+	}
+	dst = binary.AppendUvarint(append(dst, byte(op.Code)|withQueue), op.N)
+	return binary.LittleEndian.AppendUint64(dst, uint64(op.Queue))
+}
+
+func readOpResult(r *varint.Reader) queue.OpResult {
+	op := queue.OpResult{Op: int(r.Uvarint()), Kind: queue.Kind(r.Byte()), Code: queue.Code(r.Byte()), N: r.Uvarint()}
+	if op.Code&withQueue != 0 {
+		op.Code, op.Queue = op.Code&^withQueue, entry.QueueID(r.Uint64())
+	}
+	return op
 }
 
 // readResult decodes a result of the given group.
@@ -107,7 +126,7 @@ func readResult(r *varint.Reader, group entry.GroupID) Result {
 		if group == entry.Topology {
 			o.Topology = append(o.Topology, topology.OpResult{Code: topology.Code(in.Byte()), Name: in.Text()})
 		} else {
-			o.Ops = append(o.Ops, queue.OpResult{Op: int(in.Uvarint()), Kind: queue.Kind(in.Byte()), Code: queue.Code(in.Byte()), N: in.Uvarint()})
+			o.Ops = append(o.Ops, readOpResult(&in))
 		}
 	}
 	switch failure {

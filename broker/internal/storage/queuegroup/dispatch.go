@@ -32,6 +32,7 @@ func (ds *deliveries) follow() {
 // dispatch gives ready messages to consumers. queue.Dispatcher decides which consumer gets which
 // message.
 func (ds *deliveries) dispatch() {
+	ds.replica.Dispatcher.GiveWay(ds.tellRank)
 	ds.replica.Dispatcher.NewlyActive(ds.activate)
 	ds.replica.Dispatcher.DispatchPending(ds.deliver)
 }
@@ -52,6 +53,11 @@ func (ds *deliveries) activate(id queue.ConsumerID) {
 		ds.replica.Dispatcher.Pause(id)
 		return
 	}
+	ds.tellRank(id)
+}
+
+// tellRank sends a consumer's new rank to its gateway.
+func (ds *deliveries) tellRank(id queue.ConsumerID) {
 	ds.consumers.byID[id].session.gateway.Send(ds.attachReply(id, nil))
 }
 

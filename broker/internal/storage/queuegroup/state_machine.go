@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup/replica"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/queue"
 )
 
@@ -100,6 +102,7 @@ func (g *Group) Apply(term, index uint64, payload []byte) error {
 	}
 	for i := range fx.Results {
 		r := &fx.Results[i]
+		forgetFullQueues(r.Ops, g.Replica.Topology)
 		g.loop.Complete(r.Session, r.Seq, index, raftgroup.Outcome{Ops: r.Ops, Index: index})
 		// A mirror may confirm its own broker's publishes, without waiting for the leader's result.
 		if g.Replica.Dispatcher == nil && g.config.Gateway != nil {
@@ -301,3 +304,12 @@ func (g *Group) setClock(index uint64, timeBefore int64) {
 
 // Weight returns the estimated size of a checkpoint. It implements raftgroup.Snapshotter.
 func (g *Group) Weight() int64 { return g.Replica.State.Weight() }
+
+// forgetFullQueues clears queue.OpResult.Queue while a broker may be unable to read it.
+func forgetFullQueues(results []queue.OpResult, known replica.Topology) {
+	for i := range results {
+		if results[i].Queue != 0 && known.FormatLevel() < topology.FullQueueLevel {
+			results[i].Queue = 0
+		}
+	}
+}

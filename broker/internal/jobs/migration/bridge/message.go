@@ -61,6 +61,7 @@ func addressHere(d *amqp091.Delivery, out *pumps.Outgoing, queue string, rule ma
 	if count > 0 {
 		delete(out.Headers, redeliveredHeader)
 		delete(out.Headers, countHeader)
+		delete(out.Headers, "x-acquired-count") // RabbitMQ 4.3 sets it.
 	}
 	out.Exchange, out.Key = "", queue
 	out.SetHeader(entry.BridgeHeader, amqp091.Table{"exchange": exchange, "key": d.RoutingKey, "deliveries": count, "limit-rule": int32(rule)})
