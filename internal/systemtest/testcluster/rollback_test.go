@@ -27,14 +27,14 @@ func TestAnUpgradeIsRolledBack(t *testing.T) {
 	t.Run("cluster", func(t *testing.T) {
 		config.Dir, config.Brokers, config.Alone = directory(t), 3, false
 		config.Args = []string{"--groups", "2", "--copies", "3", "--cluster-secret", "the secret of an upgraded cluster"}
-		r := startConfig(t, config).withClients(quorum("majority"))
+		r := startConfig(t, config)
 		r.until("the level has risen", func() bool { return r.formatLevel(r.cluster.Brokers[0]) == topology.LowestLevel })
 		r.expectOutput(today, "is held at", "upgrade", "hold")
 		r.rollBack(old, today)
 	})
 	t.Run("alone", func(t *testing.T) {
 		config.Dir, config.Brokers, config.Alone, config.Args = directory(t), 1, true, []string{"--groups", "2"}
-		r := startConfig(t, config).withClients(quorum("majority"))
+		r := startConfig(t, config)
 		r.expectOutput(old, "", "rabbitmqctl", "set_global_parameter", parameters.HeldFormatLevel, fmt.Sprint(topology.LowestLevel))
 		r.rollBack(old, today)
 	})
@@ -43,6 +43,10 @@ func TestAnUpgradeIsRolledBack(t *testing.T) {
 // rollBack takes brokers of the old release, whose level is held, to today's, back, and to today's for good.
 func (r *run) rollBack(old, today string) {
 	all := r.cluster.Brokers
+	var err error
+	r.load, err = r.cluster.StartLoad(r.ctx, LoadConfig{Queue: "faults", Arguments: quorum("majority"), Rate: 20, Window: 100, Size: 1024, Seed: r.seed})
+	r.must(err)
+	r.t.Cleanup(r.load.Close)
 	protocols, sent := r.startProtocols(), 0
 	use := func() {
 		r.t.Helper()
