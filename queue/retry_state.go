@@ -139,7 +139,7 @@ func (rt *retrier) applyReturn(q *queueState, op *Op, fx *Effects) {
 // argument "chosen" is the pause that their consumer has chosen, or 0.
 func (rt *retrier) returnRange(q *queueState, r entry.Range, why Reason, chosen time.Duration) (paused uint64) {
 	// If no message can pause or needs a count of its returns, it is enough to raise the delivery counts.
-	if q.retries == nil && !q.storesAcquired(why, chosen) {
+	if q.retries == nil && !q.settings.Retry.storesAcquired(why, chosen) {
 		q.requeue(r)
 		return 0
 	}
@@ -153,8 +153,8 @@ func (rt *retrier) returnRange(q *queueState, r entry.Range, why Reason, chosen 
 }
 
 // storesAcquired reports whether a return adds its message to retries.acquired.
-func (q *queueState) storesAcquired(why Reason, chosen time.Duration) bool {
-	return q.settings.Retry.Enabled() || why.isBlameless() || chosen > 0
+func (r *Retry) storesAcquired(why Reason, chosen time.Duration) bool {
+	return r.Enabled() || why.isBlameless() || chosen > 0
 }
 
 // returnOne counts the return of a message, and reports whether the message begins a pause.
@@ -165,7 +165,7 @@ func (rt *retrier) returnOne(q *queueState, id uint64, r *record, why Reason, ch
 	}
 	retry := &q.settings.Retry
 	var acquired uint32
-	if q.acquired(id) > 0 || q.storesAcquired(why, chosen) { // Otherwise the delivery count covers all its returns.
+	if q.acquired(id) > 0 || retry.storesAcquired(why, chosen) { // Otherwise the delivery count covers all its returns.
 		acquired = rt.raiseAcquired(q, id, r.deliveries())
 	}
 	if retry.raisesDeliveryCount(why) {

@@ -221,7 +221,7 @@ func (s *script) dispatcherStep(a args) {
 		}
 		s.precedence(a.consumer())
 	case "newly-active":
-		s.d.GiveWay(s.precedence)
+		GiveWay(s.d, s.precedence)
 		s.d.NewlyActive(s.precedence)
 	case "detach":
 		s.d.Detach(a.consumer())

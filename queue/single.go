@@ -97,7 +97,7 @@ func (d *Dispatcher) ActiveElsewhere(q entry.QueueID, ch ChannelID) bool {
 
 // GiveWay lets successors take over from the active consumers that hold no more messages. It calls fn for each of the
 // latter, whose gateway must learn the new precedence. NewlyActive then reports the successors.
-func (d *Dispatcher) GiveWay(fn func(ConsumerID)) {
+func GiveWay(d *Dispatcher, fn func(ConsumerID)) {
 	ac := &d.single
 	ac.yielding = slices.DeleteFunc(ac.yielding, func(dq *dispatchQueue) bool {
 		former := dq.active
@@ -141,7 +141,7 @@ type activeConsumers struct {
 	lastPrecedence uint64       // the highest Consumer.Precedence, without activeFlag
 	newlyActive    []ConsumerID // the consumers activated since the last call of Dispatcher.NewlyActive
 
-	yielding []*dispatchQueue // the queues that have had a successor since the last call of Dispatcher.GiveWay
+	yielding []*dispatchQueue // the queues that have had a successor since the last call of GiveWay
 }
 
 // isChoiceFinal reports whether a choice of the queue's active consumer is final. A provisional choice becomes final at
@@ -203,7 +203,8 @@ func (ac *activeConsumers) chooseSuccessor(dq *dispatchQueue) {
 
 // leave is called for a consumer that has detached.
 func (ac *activeConsumers) leave(c *consumer) {
-	switch dq := c.queue; c {
+	dq := c.queue
+	switch c {
 	case dq.active:
 		ac.replace(dq)
 	case dq.successor:

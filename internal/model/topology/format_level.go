@@ -116,12 +116,13 @@ var AwaitingFeatures = []string{
 	"delayed messages for streams and temporary queues",
 	"mirrors for older non-durable queues",
 	"a consumer's own pause before a retry",
+	"deduplication in streams",
 }
 
 // IsLevelHeld reports whether an operator holds the format level: see parameters.HeldFormatLevel. A number below the
 // current level remains from an earlier upgrade, for example in imported definitions. Any other value holds the level,
 // because a rise can't be undone.
-func (s *State) IsLevelHeld() bool {
+func IsLevelHeld(s *State) bool {
 	value := s.parameters.Global(parameters.HeldFormatLevel)
 	if value == "" {
 		return false
@@ -132,8 +133,8 @@ func (s *State) IsLevelHeld() bool {
 
 // NextFormatLevel returns the level that the cluster should have, given the highest one that all its brokers read. A
 // hold can't keep the cluster below LowestLevel.
-func (s *State) NextFormatLevel(readable uint64) uint64 {
-	if s.IsLevelHeld() {
+func NextFormatLevel(s *State, readable uint64) uint64 {
+	if IsLevelHeld(s) {
 		readable = min(readable, LowestLevel)
 	}
 	return max(readable, s.formatLevel)

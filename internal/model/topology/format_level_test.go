@@ -57,7 +57,7 @@ func TestAHoldKeepsTheLevel(t *testing.T) {
 		d.do(AppendRaiseFormatLevel(nil, c.level))
 		d.do(AppendPutParameter(nil, parameters.Parameter{Name: parameters.HeldFormatLevel, Value: c.hold}))
 		d.restart()
-		if got := d.state.NextFormatLevel(FormatLevel); got != c.want {
+		if got := NextFormatLevel(d.state, FormatLevel); got != c.want {
 			t.Errorf("with the hold %q, level %d is followed by %d, want %d", c.hold, c.level, got, c.want)
 		}
 	}

@@ -119,7 +119,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 		}
 	}
 	v.Sites = s.Site.Describe()
-	v.Upgrade = s.describeUpgrade(v.FormatLevel)
+	v.Upgrade = describeUpgrade(s, v.FormatLevel)
 	v.ZoneRisks = placement.ZoneRisks(members)
 	var promotions []elect.Promotion
 	promotions, v.PromotionsTotal, v.PromotionsUnclean = s.Membership.Promotions.Recent()
@@ -139,7 +139,7 @@ func (s *Source) Cluster() apitypes.Cluster {
 }
 
 // describeUpgrade returns apitypes.Cluster.Upgrade. A cluster that is being founded has the level 0.
-func (s *Source) describeUpgrade(level uint64) *apitypes.Upgrade {
+func describeUpgrade(s *Source, level uint64) *apitypes.Upgrade {
 	isHeld := s.Metadata.IsLevelHeld()
 	switch {
 	case level > 0 && level < topology.FormatLevel:

@@ -14,7 +14,7 @@ func (m *Store) FormatLevel() uint64 { return m.replica.formatLevel.Load() }
 
 // IsLevelHeld reports whether an operator holds the format level.
 func (m *Store) IsLevelHeld() (isHeld bool) {
-	m.View(func(s *topology.State) { isHeld = s.IsLevelHeld() })
+	m.View(func(s *topology.State) { isHeld = topology.IsLevelHeld(s) })
 	return isHeld
 }
 
@@ -35,7 +35,7 @@ func (m *Store) ReachLowestLevel(ctx context.Context) error {
 		}
 		// Peers.FormatLevel is the highest level that all brokers read, or 0 while a broker is unreachable.
 		level := max(topology.LowestLevel, m.Cluster.Peers.FormatLevel())
-		m.View(func(s *topology.State) { level = s.NextFormatLevel(level) })
+		m.View(func(s *topology.State) { level = topology.NextFormatLevel(s, level) })
 		if _, err := m.Gateways.Get(entry.Topology).SubmitAndWait(ctx, topology.AppendRaiseFormatLevel(raftgroup.TakeOps(), level)); err != nil {
 			return err
 		}

@@ -83,7 +83,7 @@ func (u *upkeep) raiseFormatLevel(s *topology.State) {
 	if u.loop.Term() == 0 || s.FormatLevel() >= topology.FormatLevel || u.proposing.Load() {
 		return
 	}
-	level := s.NextFormatLevel(u.peers.FormatLevel())
+	level := topology.NextFormatLevel(s, u.peers.FormatLevel())
 	if level <= s.FormatLevel() || level < topology.LowestLevel {
 		return
 	}

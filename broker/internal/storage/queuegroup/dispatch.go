@@ -32,7 +32,7 @@ func (ds *deliveries) follow() {
 // dispatch gives ready messages to consumers. queue.Dispatcher decides which consumer gets which
 // message.
 func (ds *deliveries) dispatch() {
-	ds.replica.Dispatcher.GiveWay(ds.tellRank)
+	queue.GiveWay(ds.replica.Dispatcher, ds.tellRank)
 	ds.replica.Dispatcher.NewlyActive(ds.activate)
 	ds.replica.Dispatcher.DispatchPending(ds.deliver)
 }
