@@ -65,6 +65,7 @@ func (r *run) rollBack(old, today string) {
 		}
 		use()
 		r.expectLevel(all[0], topology.LowestLevel)
+		r.cluster.noteHandBacks(r.ctx) // The next restarts make the brokers forget them.
 	}
 	use()
 	runAll(today, Stopped)
