@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mirrormq/mirrormq/broker/internal/messaging"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp10"
 )
@@ -46,6 +47,7 @@ func TestAnOutcomeCoversOnlyTheMessagesOfItsConfirm(t *testing.T) {
 		"ids that wrap":     {[]sent{{id: math.MaxUint32}, {id: 0}, {id: 1}}, 0, 3, "accepted 4294967295-4294967295, accepted 0-1"},
 	} {
 		s := sink{link: &link{conn: &connection{}, session: &session{}}}
+		s.conn.Connection = new(messaging.Connection) // A nack asks it for missing brokers.
 		for _, m := range c.messages {
 			s.unconfirmed.Add(m)
 		}
