@@ -24,7 +24,7 @@ const (
 	messageTime    = 50 * time.Microsecond
 	hostProcessors = 0.018
 	busyGap        = 80 * time.Millisecond
-	quietGap       = time.Second
+	quietGap       = 4 * time.Second
 	// shortRest lets a queue move again while a scene watches it.
 	shortRest = 15 * time.Second
 	// steadyTime is enough for a strained broker to survey the cluster twice.
@@ -224,6 +224,11 @@ func (l *shiftingLoad) fall() error {
 
 // shift makes other queues busy, at first beside a sick broker.
 func (l *shiftingLoad) shift() error {
+	for _, name := range []string{"d", "e", "f", "g"} {
+		if l.groups[name] != l.groups["classic"] {
+			return fmt.Errorf("the groups are %v, want the quiet queues where they began", l.groups)
+		}
+	}
 	l.Fault("the disk of b1 is slow")
 	l.hosts[0].slowness.Store(int64(200 * time.Millisecond))
 	l.firstBusy.Store(4)

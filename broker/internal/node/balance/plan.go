@@ -38,8 +38,8 @@ type Cluster struct {
 	Pinned   map[entry.GroupID]bool
 	// Stays has the queues that must not move.
 	Stays map[entry.QueueID]bool
-	// Strained is a broker that has been strained for a while. Only groups with a replica there give queues away.
-	// With "", all groups may.
+	// Strained is a broker that has been strained for a while. Only its own strains count, so that no two brokers
+	// take the same moves. With "", all strains count.
 	Strained string
 	// Strays lists the queues to gather, if no broker is strained.
 	Strays []Strays
@@ -60,10 +60,10 @@ func Plan(c Cluster) []Move {
 	}
 	m := newModel(c)
 	for _, g := range m.groups {
-		if g.isPinned || (c.Strained != "" && !slices.Contains(c.Replicas[g.ID], c.Strained)) {
+		if g.isPinned {
 			continue
 		}
-		if moves := m.relieve(g); len(moves) > 0 {
+		if moves := m.relieve(g, c.Strained); len(moves) > 0 {
 			return moves
 		}
 	}
@@ -131,12 +131,16 @@ func newModel(c Cluster) *model {
 	return m
 }
 
-// relieve returns the moves of the first remedy that helps a group.
-func (m *model) relieve(g *group) []Move {
-	if moves := m.endFlood(g); len(moves) > 0 {
+// relieve returns the moves of the first remedy that helps a group. The broker is Cluster.Strained.
+func (m *model) relieve(g *group, broker string) []Move {
+	counts := func(strained string) bool { return broker == "" || broker == strained }
+	if moves := m.endFlood(g); len(moves) > 0 && counts(g.leader.Broker) {
 		return moves
 	}
 	for _, s := range m.strains(g) {
+		if !counts(s.broker) {
+			continue
+		}
 		if moves := m.evenOut(g, s); len(moves) > 0 {
 			return moves
 		}

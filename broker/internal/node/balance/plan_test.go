@@ -109,6 +109,8 @@ func TestQueuesMoveOnlyIfThatHelps(t *testing.T) {
 		"a busy leader":              {busy(), nil, "1>2:[1] 1>3:[2]"},
 		"one busy queue":             {newSite(3, 9000), nil, ""},
 		"one busy queue among small": {newSite(3, append(times(20, 10), 4500, 4500)...), nil, "1>2:[21]"},
+		"the leader's survey":        {busy(), func(c *Cluster) { c.Strained = "b1" }, "1>2:[1] 1>3:[2]"},
+		"a mirror's survey":          {busy(), func(c *Cluster) { c.Strained = "b2" }, ""},
 		"an alarm":                   {busy(), func(c *Cluster) { c.Reports[2].HasAlarm = true }, ""},
 		"an upgrade":                 {busy(), func(c *Cluster) { c.Reports[1].Release = "next" }, ""},
 		"a silent broker":            {busy(), func(c *Cluster) { c.Reports = c.Reports[:2] }, ""},

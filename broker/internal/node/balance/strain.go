@@ -33,6 +33,7 @@ func FillsDisk(stored, room int64) bool { return stored >= leastStored && stored
 // strain describes a resource that is short. Its users are brokers, or the loops of groups.
 type strain struct {
 	user   string
+	broker string // the user, or the leader of that group
 	reason string
 	usage  map[string]float64 // as measured, for each user; 1 is the limit
 	// size returns how much of the resource a family takes.
@@ -66,7 +67,7 @@ func percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*min(share
 
 func (m *model) processorStrain(from *group) strain {
 	s := strain{
-		user: from.leader.Broker, usage: make(map[string]float64), size: workOf,
+		user: from.leader.Broker, broker: from.leader.Broker, usage: make(map[string]float64), size: workOf,
 		reason: fmt.Sprintf("%s used %s of its processors", from.leader.Broker, percent(from.leader.usage())),
 		allows: func(f load.Family, to *group) bool { return f.Bytes <= maxBacklog && to.Loop < NearLimit },
 	}
@@ -88,7 +89,7 @@ func (m *model) processorStrain(from *group) strain {
 
 func (m *model) loopStrain(from *group) strain {
 	s := strain{
-		user: fmt.Sprint(from.ID), usage: make(map[string]float64), size: workOf,
+		user: fmt.Sprint(from.ID), broker: from.leader.Broker, usage: make(map[string]float64), size: workOf,
 		reason: fmt.Sprintf("group %d was busy %s of the time", from.ID, percent(from.Loop)),
 		shares: func(g *group) map[string]float64 { return map[string]float64{fmt.Sprint(g.ID): 1} },
 		allows: func(f load.Family, to *group) bool { return f.Bytes <= maxBacklog && to.leader.usage() < NearLimit },
@@ -131,7 +132,7 @@ func (m *model) diskStrain(from *group) (s strain, isShort bool) {
 		return shares
 	}
 	fullest := slices.MaxFunc(from.brokers, func(a, b *Report) int { return cmp.Compare(s.usage[a.Broker], s.usage[b.Broker]) })
-	s.user = fullest.Broker
+	s.user, s.broker = fullest.Broker, fullest.Broker
 	s.reason = fmt.Sprintf("the queues filled %s of the disk space of %s", percent(s.usage[s.user]), s.user)
 	return s, FillsDisk(m.storedAt(fullest), fullest.DiskRoom)
 }

@@ -57,7 +57,7 @@ func (f *floodTest) report(context.Context) []balance.Report {
 	flooded := &groups[f.group()-1]
 	flooded.Delay = 5 * time.Millisecond
 	flooded.Families = []load.Family{{Queues: []entry.QueueID{f.q.ID}, Work: 1e5}, {Queues: []entry.QueueID{1}, Work: 1, StateBytes: 1 << 30}}
-	return []balance.Report{{Broker: "b2", Processors: 1, Groups: groups}}
+	return []balance.Report{{Broker: storetest.Self, Processors: 1, Groups: groups}}
 }
 
 func (f *floodTest) group() entry.GroupID { return f.QueueByID(f.q.ID).Group }
