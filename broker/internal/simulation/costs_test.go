@@ -74,7 +74,7 @@ var costCases = []costCase{
 	},
 	{
 		name:  "an idle second",
-		count: countedLoad{brokers: 3, groups: 3, bursts: 20, gap: time.Second, prefetch: 20}.count,
+		count: countedLoad{brokers: 3, groups: 3, bursts: 20, gap: time.Second, prefetch: 20, isApart: true}.count,
 		share: 0.03, slack: 0.25,
 	},
 	{name: "round trips", count: countRoundTrips},
