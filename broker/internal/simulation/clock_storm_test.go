@@ -27,7 +27,7 @@ func TestNoDeadlineEndsEarlyBesideOneWrongClock(t *testing.T) {
 	for seed := uint64(1); seed <= 3; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			if seed > 1 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			kinds := named(faults, "kill,stop,power,power-of-all,isolate,transfer", faultName)
 			p := plan{

@@ -23,7 +23,7 @@ import (
 func TestAnyDisasterEndsWithOneServingSite(t *testing.T) {
 	eachSiteSeed(t, 5, func(t *testing.T, seed uint64) {
 		if seed%5 < 3 { // TestAPromotedStandbyHasAllUpToItsTime has these moments too.
-			skipInGate(t)
+			skipInPart(t)
 		}
 		standbys := 1 + int(seed/5%2)
 		p := sitesPlan(standbys + 1)

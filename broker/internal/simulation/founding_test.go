@@ -307,7 +307,7 @@ func TestFoundingUnderFaultsMakesOneCluster(t *testing.T) {
 	for seed := range max(*seeds, 3) {
 		t.Run(fmt.Sprint(seed+1), func(t *testing.T) {
 			if seed > 0 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			playFounding(t, seed+1, "", func(r *run) []func() error {
 				return []func() error{do((*host).switchOn, r.hosts...), r.disturbFounding}

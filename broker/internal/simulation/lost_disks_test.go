@@ -291,7 +291,7 @@ func TestAMinorityOfLostDisksCostsNoMessage(t *testing.T) {
 			for name, how := range map[string]func(*host){"emptied": (*host).wipe, "gone": (*host).switchOff} {
 				t.Run(fmt.Sprintf("b%d b%d %s", first+1, second+1, name), func(t *testing.T) {
 					if first != 0 || second > 1 {
-						skipInGate(t)
+						skipInPart(t)
 					}
 					playLostDisks(t, 0, func(d *lostDisks) []func() error {
 						victims := slices.Compact([]*host{d.hosts[first], d.hosts[second]})
@@ -468,7 +468,7 @@ func TestARecoverySurvivesRivalsAndAPowerFailure(t *testing.T) {
 	for _, delay := range []time.Duration{8, 12, 16, 20, 24, 28, 40} {
 		t.Run(fmt.Sprint(delay*time.Millisecond), func(t *testing.T) {
 			if delay != 16 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			playLostDisks(t, 0, func(d *lostDisks) []func() error {
 				survivor := d.replicas[1][0]
@@ -498,7 +498,7 @@ func TestARecoveryKeepsTheQueuesThatWereMoving(t *testing.T) {
 	for _, delay := range []time.Duration{10, 20, 30, 40, 50, 60, 80} {
 		t.Run(fmt.Sprint(delay*time.Millisecond), func(t *testing.T) {
 			if delay != 30 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			playLostDisks(t, 0, func(d *lostDisks) []func() error {
 				d.lost = d.replicas[1][:2]

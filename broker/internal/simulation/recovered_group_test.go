@@ -231,7 +231,7 @@ func TestAQueueOutlivesTheRecoveryOfBothGroupsOfItsMove(t *testing.T) {
 	}{{2, 0}, {3, 0}, {3, 30}, {3, 400}, {3, 700}, {3, 900}} {
 		t.Run(fmt.Sprint(c.copies, " replicas after ", c.after*time.Millisecond), func(t *testing.T) {
 			if c.copies != 2 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			playLostDisks(t, c.copies, func(l *lostDisks) []func() error {
 				b := l.hosts

@@ -31,7 +31,7 @@ var (
 	onlyFaults  = flag.String("sim.faults", "", "play only these kinds of faults, separated by commas, or none")
 	onlyAims    = flag.String("sim.aims", "", "aim faults only at these protocols, separated by commas, or none")
 	alwaysMoves = flag.Bool("sim.moves", false, "move queues all the time in every seed")
-	onlyPart    = flag.Bool("sim.part", false, "play only the gate's part of each big table")
+	onlyPart    = flag.Bool("sim.part", false, "play only a part of each big table")
 	debugLogs   = flag.Bool("sim.debug", false, "add the brokers' debug logs to the history")
 	keepHistory = flag.Bool("sim.keep", false, "save the history of every run, not only of a failed one")
 )
@@ -43,9 +43,9 @@ var steadySeeds = []uint64{1, 2, 3, 4, 8, 9, 10, 11, 13, 14, 15, 49}
 // longRun is the number of seeds that must reach every rare event.
 const longRun = 300
 
-// skipInGate leaves a case of a big table to .ci/full. Keep each kind of case in the gate once, and every
+// skipInPart leaves a case of a big table out of -sim.part. Keep each kind of case in that part once, and every
 // case that has found a real fault.
-func skipInGate(t *testing.T) {
+func skipInPart(t *testing.T) {
 	if *onlyPart || testing.Short() {
 		t.Skip("make suite NAME=scenes plays this case")
 	}

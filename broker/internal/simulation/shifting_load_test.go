@@ -52,7 +52,7 @@ type shiftingLoad struct {
 const noneBusy = 99
 
 func TestQueuesFollowTheirLoadAndSettle(t *testing.T) {
-	skipInGate(t)
+	skipInPart(t)
 	p := plan{founders: 3, groups: 3, publishTimeout: time.Minute, syncTime: time.Millisecond, configure: func(c *broker.Config) {
 		c.QueuePlacement, c.Machine.Scale.QueueRest = "", shortRest
 	}}

@@ -124,7 +124,7 @@ func TestOneSickBrokerHarmsNobody(t *testing.T) {
 		for victim, role := range []string{"leader", "mirror"} {
 			t.Run(s.name+"/"+role, func(t *testing.T) {
 				if s.name != hungDisk.name && victim != n%2 { // The roles take turns.
-					skipInGate(t)
+					skipInPart(t)
 				}
 				playSick(t, 3, func(r *run) error { return r.outlast(r.hosts[victim], s) })
 			})
@@ -278,7 +278,7 @@ func TestEquallySlowDisksMakeNobodySick(t *testing.T) {
 	for n, s := range []sickness{slowSyncs(200 * time.Millisecond), slowSyncs(2 * time.Second)} {
 		t.Run(s.name, func(t *testing.T) {
 			if n == 0 {
-				skipInGate(t)
+				skipInPart(t)
 			}
 			playSick(t, 3, func(r *run) error { return r.slowAll(s) })
 		})

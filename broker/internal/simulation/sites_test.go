@@ -92,7 +92,7 @@ func (s *sites) eachLine(f func(a, b string)) {
 func TestAPlannedSwitchLosesNothing(t *testing.T) {
 	eachSiteSeed(t, 2, func(t *testing.T, seed uint64) {
 		if seed > 0 {
-			skipInGate(t)
+			skipInPart(t)
 		}
 		standbys := 3 - 2*int(seed%2)
 		p := sitesPlan(standbys)
