@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -19,8 +20,10 @@ const runCloseTime = 30 * time.Second
 // The function starts at once, even if no broker runs yet. The client connects in the background, and its calls wait
 // for that as they do during a reconnect. [Client.ServeReady] answers a readiness probe meanwhile.
 //
-// The function's context ends with ctx, such as at SIGTERM. Run then returns nil, also if the function returns that
-// context's error. It first waits up to 30 s for the remaining handlers and the pending confirms.
+// The function's context ends with ctx. If ctx is cancelled, such as at SIGTERM, Run returns nil, also if the function
+// returns that context's error. A deadline's error is a failure, and so is any other error that is joined to it.
+// Run first waits up to 30 s for the remaining handlers and the pending confirms. It doesn't report a message that a
+// broker refuses: only its Confirmation does.
 //
 // If the brokers refuse the first login or the vhost, Run ends the function's context, and returns the refusal.
 func Run(ctx context.Context, urls string, config Config, service func(ctx context.Context, c *Client) error) error {
@@ -53,7 +56,24 @@ type loginError struct{ error }
 // isStop reports whether an error only says that ctx was cancelled. A deadline is no stop, but a failure.
 func isStop(ctx context.Context, err error) bool {
 	isCause := errors.Is(err, context.Canceled) || errors.Is(err, causeOf(ctx))
-	return errors.Is(ctx.Err(), context.Canceled) && isCause && !errors.Is(err, ErrAbandoned)
+	return errors.Is(ctx.Err(), context.Canceled) && isCause && !hasOwnFailure(ctx, err)
+}
+
+// hasOwnFailure reports whether err wraps an error that the end of ctx doesn't explain.
+func hasOwnFailure(ctx context.Context, err error) bool {
+	switch wrapper := err.(type) {
+	case nil, *QuorumError:
+		return false
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(wrapper.Unwrap(), func(part error) bool { return hasOwnFailure(ctx, part) })
+	case interface{ Unwrap() error }:
+		if inner := wrapper.Unwrap(); inner != nil {
+			return hasOwnFailure(ctx, inner)
+		}
+	}
+	// The SDK's errors in this list say how far an interrupted call has come.
+	explained := []error{context.Canceled, ErrNotSent, ErrUnconfirmed, ErrNacked, ErrNoReply}
+	return !errors.Is(causeOf(ctx), err) && !slices.ContainsFunc(explained, func(known error) bool { return errors.Is(err, known) })
 }
 
 // Status returns the present state of the client: that of a connection which is Connecting, or else of one which is

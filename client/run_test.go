@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -68,7 +69,14 @@ func TestWhatRunReturnsWithoutABroker(t *testing.T) {
 
 	testsupport.Must(t, client.Run(stopped, url, logged(t), waits))
 	testsupport.ExpectError(t, "a deadline", client.Run(late, url, logged(t), waits), context.DeadlineExceeded)
-	testsupport.ExpectError(t, "a failure", client.Run(stopped, url, logged(t), func(context.Context, *client.Client) error { return own }), own)
+	for _, failure := range []error{own, errors.Join(context.Canceled, own), fmt.Errorf("parts: %w", errors.Join(own, context.Cause(stopped)))} {
+		testsupport.ExpectError(t, "a failure", client.Run(stopped, url, logged(t), func(context.Context, *client.Client) error { return failure }), own)
+	}
+	testsupport.Must(t, client.Run(stopped, url, logged(t), func(ctx context.Context, c *client.Client) error {
+		p, m := producer(t, c, client.ProducerConfig{}), client.Message{RoutingKey: "q"}
+		_, err := p.Call(ctx, m)
+		return errors.Join(err, waits(ctx, c), p.Publish(ctx, m), p.PublishBatch(ctx, []client.Message{m, m}), ctx.Err())
+	}))
 }
 
 func TestRunEndsAServiceWhoseLoginIsRefused(t *testing.T) {
