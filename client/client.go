@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,8 @@ type Client struct {
 	refused func(error)
 	// removing counts the purges and deletions that a broker has yet to answer.
 	removing atomic.Int32
+	// missingTargets holds the declarationID of each target of dead letters that was missing at the last look.
+	missingTargets sync.Map
 
 	// running is cancelled when the client is closed. users counts the running consumers.
 	running context.Context
@@ -95,7 +98,7 @@ func (c *Client) newLink(role Role) *link {
 // publishing returns the producers' connection, and opens it on first use.
 func (c *Client) publishing(ctx context.Context) (*link, error) {
 	c.mu.Lock()
-	if c.mu.publishing == nil && !c.mu.closed && c.refused != nil {
+	if c.mu.publishing == nil && !c.mu.closed && c.isFromRun() {
 		c.mu.publishing = c.newLink(Publishing)
 		c.mu.publishing.start(nil)
 	}
@@ -131,6 +134,16 @@ func (c *Client) publishing(ctx context.Context) (*link, error) {
 // Watch returns a channel that receives every later change in the state of the client's connections.
 // The channel is closed when the client closes. A reader that falls behind misses the oldest changes.
 func (c *Client) Watch() <-chan Status { return c.watchers.watch() }
+
+func (c *Client) isFromRun() bool { return c.refused != nil }
+
+// loudLogger returns the logger for events that must not go unnoticed, even if the client has no logger.
+func (c *Client) loudLogger() *slog.Logger {
+	if c.config.Logger == noLogger {
+		return slog.Default()
+	}
+	return c.config.Logger
+}
 
 // isClosed reports whether Close has begun.
 func (c *Client) isClosed() bool {

@@ -224,8 +224,11 @@ var errNilDeclaration = invalid("a declaration is nil")
 
 // Declare creates the given queues, exchanges and bindings in order, unless they exist, and
 // declares them again after each reconnect. It returns a *BrokerError if an item exists with
-// different properties (406) or access is refused (403). If a queue's DeadLetter names a queue or an
-// exchange that neither exists nor is among the items, it creates nothing, and returns 404.
+// different properties (406) or access is refused (403).
+//
+// A queue's DeadLetter should name a queue or an exchange that exists, or is among the items. Otherwise a client from
+// Run creates nothing, and returns 404. A client from Dial logs a warning, and its consumers set failed messages aside
+// until the target exists: see Handler.
 func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	if slices.Contains(items, nil) {
 		return errNilDeclaration
@@ -256,8 +259,8 @@ func (c *Client) Declare(ctx context.Context, items ...Declaration) error {
 	return nil
 }
 
-// checkDeadLetters returns an error if a queue's dead letters would be dropped, because their target is missing. That
-// costs three round trips for each target that is not among the items.
+// checkDeadLetters looks for queues whose dead letters would be dropped, because their target is missing. That costs
+// three round trips for each target that is not among the items.
 func (c *Client) checkDeadLetters(ctx context.Context, items []Declaration) error {
 	known := map[declarationID]bool{Queue{}.id(): true} // Without a name, each message's own key decides.
 	for _, item := range items {
@@ -273,15 +276,40 @@ func (c *Client) checkDeadLetters(ctx context.Context, items []Declaration) erro
 			continue
 		}
 		known[target] = true
-		err := c.call(ctx, check)
-		if kind := KindOf(err); kind == KindNoQueue || kind == KindNoExchange {
+		switch err := c.call(ctx, check); {
+		case isMissing(err) && c.isFromRun():
 			return fmt.Errorf("client: the queue %q would drop its dead letters: declare the %s %q too: %w", q.Name, target.kind, target.name, err)
-		}
-		if err != nil && !isRefusal(err) { // The user may lack the right to look.
+		case isMissing(err): // Programs for 0.7.0 may declare the target later, or leave that to another program.
+			c.missingTargets.Store(target, true)
+			c.loudLogger().Warn("the target of a queue's dead letters is missing: declare it", "queue", q.Name, "kind", target.kind, "name", target.name)
+		case err != nil && !isRefusal(err): // The user may lack the right to look.
 			return err
 		}
 	}
 	return nil
+}
+
+// lacksTarget reports whether Declare has missed the target of a queue's dead letters, and it may still be missing.
+// It asks the broker only until the target has appeared.
+func (c *Client) lacksTarget(ctx context.Context, queue string) bool {
+	to := c.declared.queue(queue).DeadLetter
+	if to == nil {
+		return false
+	}
+	target, check := to.target()
+	if _, wasMissing := c.missingTargets.Load(target); !wasMissing {
+		return false
+	}
+	if c.call(ctx, check) != nil {
+		return true
+	}
+	c.missingTargets.Delete(target)
+	return false
+}
+
+func isMissing(err error) bool {
+	kind := KindOf(err)
+	return kind == KindNoQueue || kind == KindNoExchange
 }
 
 // warnOf logs a warning if a queue has fields that the broker accepts but ignores, so that the user

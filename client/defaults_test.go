@@ -85,19 +85,45 @@ func TestAConsumerRecreatesOnlyAQueueThatCanBeLost(t *testing.T) {
 	}
 }
 
-func TestDeclareRefusesAMissingTargetForDeadLetters(t *testing.T) {
+func TestUnderRunDeclareRefusesAMissingTargetForDeadLetters(t *testing.T) {
 	parallel(t)
-	c := setup(t)
-	for to, want := range map[client.DeadLetter]client.Kind{{RoutingKey: "dead"}: client.KindNoQueue, {Exchange: "events"}: client.KindNoExchange} {
-		err := c.Declare(deadline(t), client.Queue{Name: "work", DeadLetter: &to})
-		if _, missing := c.Inspect(deadline(t), "work"); client.KindOf(err) != want || missing == nil {
-			t.Errorf("Declare with %+v = %v, and Inspect = %v; want %s, and no queue", to, err, missing, want)
+	testsupport.Must(t, client.Run(deadline(t), start(t), logged(t), func(ctx context.Context, c *client.Client) error {
+		for to, want := range map[client.DeadLetter]client.Kind{{RoutingKey: "dead"}: client.KindNoQueue, {Exchange: "events"}: client.KindNoExchange} {
+			err := c.Declare(ctx, client.Queue{Name: "work", DeadLetter: &to})
+			if _, missing := c.Inspect(ctx, "work"); client.KindOf(err) != want || missing == nil {
+				t.Errorf("Declare with %+v = %v, and Inspect = %v; want %s, and no queue", to, err, missing, want)
+			}
+		}
+		declare(t, c, client.Queue{Name: "q"})
+		return c.Declare(ctx,
+			client.Queue{Name: "work", DeadLetter: &client.DeadLetter{RoutingKey: "dead"}}, client.Queue{Name: "dead"},
+			client.Queue{Name: "other", DeadLetter: &client.DeadLetter{Exchange: "events"}}, client.Exchange{Name: "events", Kind: "topic"},
+			client.Queue{Name: "kept", DeadLetter: &client.DeadLetter{RoutingKey: "q"}})
+	}))
+}
+
+func TestAfterDialTheTargetOfDeadLettersMayComeLaterAndNothingIsDropped(t *testing.T) {
+	t.Parallel()
+	for _, isAnotherBroker := range []bool{false, true} {
+		server := mirrormqtest.Start(t, mirrormqtest.HTTP())
+		c := dial(t, server.URL(), logged(t))
+		if isAnotherBroker {
+			c.HideDelays()
+		}
+		declare(t, c, client.Queue{Name: "work", DeadLetter: &client.DeadLetter{RoutingKey: "dead"}})
+		publish(t, c, "work", "x")
+		testsupport.Must(t, c.FailWithoutPatience(deadline(t), "work", client.ThenDeadLetter, errors.New("no")))
+
+		declare(t, dial(t, server.URL(), quick()), client.Queue{Name: "dead"})
+		endPauses(t, server, "work")
+		if got := bodies(take(t, c, "dead")); got != "[]" {
+			t.Fatalf("the new queue holds %s, want nothing yet", got)
+		}
+		testsupport.Must(t, c.FailWithoutPatience(deadline(t), "work", client.ThenDeadLetter, errors.New("no")))
+		if d := next(t, c, "dead"); string(d.Body) != "x" {
+			t.Errorf("the dead letter is %+v, want x", d.Message)
 		}
 	}
-	declare(t, c,
-		client.Queue{Name: "work", DeadLetter: &client.DeadLetter{RoutingKey: "dead"}}, client.Queue{Name: "dead"},
-		client.Queue{Name: "other", DeadLetter: &client.DeadLetter{Exchange: "events"}}, client.Exchange{Name: "events", Kind: "topic"},
-		client.Queue{Name: "kept", DeadLetter: &client.DeadLetter{RoutingKey: "q"}})
 }
 
 func TestHeadersTakeGosUsualTypes(t *testing.T) {

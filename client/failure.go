@@ -135,18 +135,24 @@ func (k *consumer) requeue(run phases, failed []*Delivery, cause error) {
 
 // deadLetterOrKeep ends deliveries without dropping their messages.
 func (k *consumer) deadLetterOrKeep(run phases, failed []*Delivery, cause error) {
-	switch {
-	case failed[0].subscription.session.has(reasonsCapability):
+	if !failed[0].subscription.session.has(reasonsCapability) && k.mayDeadLetter() {
+		k.reject(run, failed, cause)
+		return
+	}
+	k.keep(run, failed, cause)
+}
+
+// keep sets deliveries aside, unless the broker can tell that a queue gets their dead letters.
+func (k *consumer) keep(run phases, failed []*Delivery, cause error) {
+	if failed[0].subscription.session.has(reasonsCapability) {
 		for _, d := range failed {
 			k.deadLetterOrSetAside(run.handling, d, cause)
 		}
-	case k.mayDeadLetter():
-		k.reject(run, failed, cause)
-	default:
-		k.logLast(failsAndStays, failed, cause)
-		for _, d := range failed {
-			k.leaveUnacked(d)
-		}
+		return
+	}
+	k.logLast(failsAndStays, failed, cause)
+	for _, d := range failed {
+		k.leaveUnacked(d)
 	}
 }
 
@@ -163,6 +169,10 @@ func (k *consumer) mayDeadLetter() bool {
 
 // reject rejects deliveries, and tells their dead letters why if the broker allows that.
 func (k *consumer) reject(run phases, failed []*Delivery, cause error) {
+	if k.client.lacksTarget(run.handling, k.queue) { // The program has asked for dead letters, not for a drop.
+		k.keep(run, failed, cause)
+		return
+	}
 	text := failsAndRejects
 	if k.client.declared.deadLetters(k.queue) {
 		text = failsAndDies
@@ -206,13 +216,8 @@ func tell(ch *amqp091.Channel, request string, arguments Headers) error {
 	return err
 }
 
-// loudLogger returns the logger for events that must not go unnoticed, even if the client has no logger.
-func (k *consumer) loudLogger() *slog.Logger {
-	if k.client.config.Logger == noLogger {
-		return slog.Default().With("queue", k.queue)
-	}
-	return k.logger
-}
+// loudLogger is like Client.loudLogger, and names the queue.
+func (k *consumer) loudLogger() *slog.Logger { return k.client.loudLogger().With("queue", k.queue) }
 
 // about adds a delivery to a logger's attributes. Of a batch, it names the size and the first message.
 func about(logger *slog.Logger, deliveries []*Delivery) *slog.Logger {
