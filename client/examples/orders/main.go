@@ -15,12 +15,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"log"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -29,8 +28,7 @@ import (
 
 func main() {
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: orders URLS OUTBOX")
-		os.Exit(2)
+		log.Fatal("usage: orders URLS OUTBOX")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -39,25 +37,19 @@ func main() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			id, item, _ := strings.Cut(lines.Text(), " ")
 			if err := box.add(id, item); err != nil {
-				slog.Error("an order is not accepted", "order", id, "reason", err)
+				log.Printf("order %s is not accepted: %v", id, err)
 			}
 		}
 	}()
-	if err := run(ctx, os.Args[1], box, slog.Default()); err != nil {
-		slog.Error("the service has failed", "reason", err)
-		os.Exit(1)
+	if err := client.Run(ctx, os.Args[1], client.Config{}, box.serve); err != nil {
+		log.Fatal(err)
 	}
 }
 
-// run runs the service's three parts until ctx ends, or one of them fails.
-func run(ctx context.Context, urls string, box outbox, logger *slog.Logger) error {
-	c, err := client.Dial(ctx, urls, client.Config{Logger: logger})
-	if err != nil {
-		return err
-	}
-	defer c.Close(context.Background())
+// serve runs the service's three parts until ctx ends, or one of them fails.
+func (o outbox) serve(ctx context.Context, c *client.Client) error {
 	recentKeys := &client.Deduplication{TTL: 24 * time.Hour}
-	err = c.Declare(ctx,
+	err := c.Declare(ctx,
 		client.Queue{Name: "orders.dead"},
 		client.Queue{Name: "orders", Deduplication: recentKeys, DeadLetter: &client.DeadLetter{RoutingKey: "orders.dead"}},
 		client.Queue{Name: "ledger", Deduplication: recentKeys, Type: client.StreamQueue})
@@ -68,28 +60,16 @@ func run(ctx context.Context, urls string, box outbox, logger *slog.Logger) erro
 	if err != nil {
 		return err
 	}
-
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	workers := client.ConsumerConfig{
-		Concurrency: 8,
-		RetryPauses: []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second, 20 * time.Second, 10 * time.Minute},
-	}
-	parts := []func() error{
-		func() error { return box.relay(ctx, p, logger) },
-		func() error { return c.Consume(ctx, "orders", workers, bill(p)) },
-		func() error { return c.Serve(ctx, "prices", client.ConsumerConfig{Concurrency: 8}, price) },
-	}
-	var running sync.WaitGroup
-	errs := make([]error, len(parts))
-	for i, part := range parts {
-		running.Go(func() {
-			defer stop()
-			errs[i] = part()
-		})
-	}
-	running.Wait()
-	return errors.Join(errs...)
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	go func() { fail(o.relay(ctx, p)) }()
+	// The price server outlasts the workers that call it. Run stops it.
+	go func() {
+		fail(c.Serve(context.WithoutCancel(ctx), "prices", client.ConsumerConfig{Concurrency: 8}, price))
+	}()
+	pauses := []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second, 20 * time.Second, 10 * time.Minute}
+	err = c.Consume(ctx, "orders", client.ConsumerConfig{Concurrency: 8, RetryPauses: pauses}, bill(p))
+	return errors.Join(err, context.Cause(ctx))
 }
 
 // bill returns the workers' handler.
@@ -136,7 +116,7 @@ func (o outbox) waiting() ([]string, error) {
 }
 
 // relay publishes the waiting orders, until ctx ends.
-func (o outbox) relay(ctx context.Context, p *client.Producer, logger *slog.Logger) error {
+func (o outbox) relay(ctx context.Context, p *client.Producer) error {
 	for {
 		paths, err := o.waiting()
 		if err != nil {
@@ -144,7 +124,7 @@ func (o outbox) relay(ctx context.Context, p *client.Producer, logger *slog.Logg
 		}
 		for _, path := range paths {
 			if err := send(ctx, p, path); err != nil && ctx.Err() == nil {
-				logger.Warn("an order stays in the outbox", "path", path, "reason", err)
+				log.Printf("%s stays in the outbox: %v", path, err)
 			}
 		}
 		select {

@@ -18,7 +18,8 @@ func TestEachOrderIsBilledOnceWhileLeadersDie(t *testing.T) {
 	cluster, box := mirrormqtest.StartCluster(t), outbox(t.TempDir())
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- run(ctx, cluster.URL(), box, slog.New(slog.NewTextHandler(t.Output(), nil))) }()
+	config := client.Config{Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	go func() { ended <- client.Run(ctx, cluster.URL(), config, box.serve) }()
 	defer func() {
 		stop()
 		if err := <-ended; err != nil {
