@@ -82,8 +82,11 @@ func (p *Producer) Call(ctx context.Context, request Message) (Message, error) {
 // Serve answers the requests of Producer.Call in a queue, until ctx ends. It consumes and returns as Consume does. The
 // function's result is the reply. Its error or panic reaches the caller as a *ServerError, and gets no retry.
 //
-// If the queue is missing, Serve creates it with AutoDelete. So the queue ends with its last server, and calls then fail
-// at once. If requests should wait for a server instead, declare the queue first.
+// If the queue is missing, Serve creates it with AutoDelete. So calls fail at once before the first server has
+// subscribed, and after the last one has stopped. If requests should wait for a server instead, declare the queue first.
+//
+// A request that still waits when the last server stops gets no reply, and its call runs out of time. So if your own
+// handlers call this server, let it stop after them: pass context.WithoutCancel(ctx), and Run or Close ends it.
 //
 // The default Prefetch is the Concurrency, so that a request waits in the queue, where it can expire.
 func (c *Client) Serve(ctx context.Context, queue string, config ConsumerConfig, respond func(ctx context.Context, request *Delivery) (Message, error)) error {
@@ -146,8 +149,8 @@ func (p *Producer) respond(run phases, request *Delivery, respond responder) err
 }
 
 // Reply publishes the reply to a request, for a server that needs more control than Serve gives. It returns as
-// Publish does. It replaces the reply's
-// Exchange, RoutingKey and CorrelationID. A reply whose caller is gone is dropped without an error.
+// Publish does. It replaces the reply's Exchange, RoutingKey and CorrelationID. A reply whose caller is gone is
+// dropped without an error.
 //
 // If the request has no ReplyTo, Reply returns ErrInvalid. If a Handler returns that error, the request
 // gets no retry: it is dead-lettered or set aside, like a body that Decode can't decode.

@@ -49,9 +49,9 @@ type Config struct {
 	// nothing for 1.5 intervals. Default 10 s. It leaves a frozen broker of a MirrorMQ cluster much sooner: see the
 	// package's section "Reconnects".
 	Heartbeat time.Duration
-	// Logger receives the client's events, such as a handler's errors. By default the client logs only
-	// to slog.Default() what would otherwise go unnoticed: a handler's panic, the error of a message's last
-	// attempt, and all errors of a handler that has neither RetryPauses nor ThenDeadLetter.
+	// Logger receives the client's events, such as a handler's errors. The default of Run is slog.Default(). After
+	// Dial, the client logs there only what would otherwise go unnoticed, such as a handler's panic, the error of a
+	// message's last attempt, and all errors of a handler that has neither RetryPauses nor ThenDeadLetter.
 	Logger *slog.Logger
 	// Observer is called for each publish and delivery, for traces and metrics. By default there is
 	// no observer, and so no overhead.

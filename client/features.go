@@ -61,9 +61,11 @@ func (r *DelayedRetry) addTo(table arguments) {
 
 // Deduplication makes a queue or an exchange confirm and drop a message whose
 // Message.DeduplicationKey it remembers. Without Size and TTL, a queue remembers a key only while it
-// holds the key's message.
+// holds the key's message. A StreamQueue always remembers the latest keys; MirrorMQ before 0.8.0 refuses its
+// Deduplication with 406.
 type Deduplication struct {
-	// Size is how many of the latest keys are remembered, and TTL for how long.
+	// Size is how many of the latest keys are remembered, and TTL for how long. In a queue with only a TTL, and in a
+	// stream, the default Size is 100,000.
 	Size int
 	TTL  time.Duration
 	// Header, if set, names a header that holds the key in place of Message.DeduplicationKey.

@@ -11,7 +11,8 @@ type generation struct {
 	ended chan struct{} // closed when that number reaches 0; nil while messages are still being added
 }
 
-// Flush waits until every message published before the call is confirmed or has failed.
+// Flush waits until every message published before the call is confirmed or has failed. So nil doesn't mean that all
+// are confirmed: ask each Confirmation, or use PublishBatch.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	if current := p.mu.generation; current.live > 0 {

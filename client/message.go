@@ -40,8 +40,8 @@ type Message struct {
 	// queue's TTL applies.
 	TTL time.Duration
 	// DeliverAfter delays the message (header x-delay). The message is routed at once, and waits in its queue. Its
-	// TTL begins when it is due. A broker that doesn't know the header, such as RabbitMQ, delivers the message at
-	// once, without an error.
+	// TTL begins when it is due. A stream, and a broker that doesn't know the header, such as RabbitMQ, deliver the
+	// message at once, without an error.
 	DeliverAfter time.Duration
 	// DeliverAt is like DeliverAfter, for a date (header x-opt-delivery-time).
 	DeliverAt time.Time

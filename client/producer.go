@@ -64,11 +64,11 @@ func (c ProducerConfig) validate() error {
 
 // Producer publishes messages in order, and republishes the unconfirmed ones after a reconnect. It
 // is safe for concurrent use.
-//
-// Callers hand messages to the goroutine Producer.send, which owns the AMQP channel. The goroutine
-// Producer.settle processes the confirms. A message is in the waiting list until it is sent, and
-// then in the in-flight list. A message "ends" when it gets its result: a confirm or an error.
 type Producer struct {
+	// Callers hand messages to the goroutine Producer.send, which owns the AMQP channel. The goroutine
+	// Producer.settle processes the confirms. A message is in the waiting list until it is sent, and
+	// then in the in-flight list. A message "ends" when it gets its result: a confirm or an error.
+
 	client   *Client
 	link     *link
 	config   ProducerConfig

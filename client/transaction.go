@@ -64,7 +64,8 @@ func (d *Delivery) AckAndWait(ctx context.Context) error {
 //     published, except after a *BrokerError for a full or deleted queue, which may leave the other results stored.
 //
 // With RabbitMQ, MirrorMQ before 0.8.0, a stream or a queue in memory, it calls PublishBatch and then Ack instead. A
-// failure between those two leaves the results stored, and the message comes again.
+// failure between those two leaves the results stored, and the message comes again. After a *BatchError, the other
+// results are stored.
 func (p *Producer) PublishAndAck(ctx context.Context, d *Delivery, results ...Message) error {
 	if err := d.checkUnsettled(); err != nil {
 		return err
