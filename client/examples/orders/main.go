@@ -15,7 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
+	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -28,7 +28,8 @@ import (
 
 func main() {
 	if len(os.Args) != 3 {
-		log.Fatal("usage: orders URLS OUTBOX")
+		fmt.Fprintln(os.Stderr, "usage: orders URLS OUTBOX")
+		os.Exit(2)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -37,12 +38,13 @@ func main() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 			id, item, _ := strings.Cut(lines.Text(), " ")
 			if err := box.add(id, item); err != nil {
-				log.Printf("order %s is not accepted: %v", id, err)
+				slog.Error("an order is not accepted", "order", id, "reason", err)
 			}
 		}
 	}()
 	if err := client.Run(ctx, os.Args[1], client.Config{}, box.serve); err != nil {
-		log.Fatal(err)
+		slog.Error("the service has failed", "reason", err)
+		os.Exit(1)
 	}
 }
 
@@ -124,7 +126,7 @@ func (o outbox) relay(ctx context.Context, p *client.Producer) error {
 		}
 		for _, path := range paths {
 			if err := send(ctx, p, path); err != nil && ctx.Err() == nil {
-				log.Printf("%s stays in the outbox: %v", path, err)
+				slog.Warn("an order stays in the outbox", "path", path, "reason", err)
 			}
 		}
 		select {
