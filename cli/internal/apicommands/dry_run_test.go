@@ -1,6 +1,9 @@
 package apicommands_test
 
 import (
+	"io"
+	"net/http"
+	"os"
 	"strings"
 	"testing"
 
@@ -43,4 +46,38 @@ func TestAnImportSaysWhereItDepartsFromItsFile(t *testing.T) {
 	importText(t, two, "--vhost", "/").Want(t, exit.OK, `merges the vhosts ["/" "shop"] into one`)
 	run("queue show foreign").Want(t, exit.OK)
 	importText(t, `{"name":"app","scripts":{"test":"jest"}}`).Want(t, exit.OK, "found no definitions")
+}
+
+func TestALimitOnBytesCountsOnlyTheBodiesOfDelayedMessages(t *testing.T) {
+	run := startShell(t)
+	run("publish --declare q m --count 300 --delay 1h").Want(t, exit.OK)
+	run("queue set q --max-length-bytes 3").Want(t, exit.OK, `deletes 297 of the 300 messages in queue "q", 297 of them later`)
+	run("queue set q --unset max-length-bytes").Want(t, exit.OK)
+	run("publish q m --count 20").Want(t, exit.OK)
+	if r := run("queue set q --max-length-bytes 320").Want(t, exit.OK); strings.Contains(r.Stderr, "warning") {
+		t.Errorf("want no warning of a limit that all bodies fit, got %s", r.Stderr)
+	}
+	run("queue set q --max-length-bytes 15").Want(t, exit.OK, `deletes 305 of the 320 messages in queue "q", 300 of them later`)
+}
+
+func TestTheDryRunOfAConditionalDeletionFailsAsTheDeletionWould(t *testing.T) {
+	run := startShell(t)
+	run("publish --declare q m").Want(t, exit.OK)
+	for query, want := range map[string]string{"if-empty=true": "it is not empty", "if-unused=true": `"discarded":1`} {
+		request, err := http.NewRequest(http.MethodDelete, os.Getenv("MIRRORMQ_API")+"/api/dry-run/queues/%2F/q?"+query, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.SetBasicAuth("guest", "guest")
+		request.Close = true
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(response.Body)
+		_ = response.Body.Close()
+		if err != nil || !strings.Contains(string(got), want) {
+			t.Errorf("%s: got %s and the error %v, want %s", query, got, err, want)
+		}
+	}
 }

@@ -149,7 +149,7 @@ func TestAPolicySaysHowManyMessagesItDrops(t *testing.T) {
 	run("publish --declare later --count 10 --size 10000 --delay 1h").Want(t, exit.OK)
 	for _, c := range []struct{ line, want string }{
 		{"set soon ^later$ --max-length 3", `deletes 7 of the 10 messages in queue "later"`},
-		{"set soon ^later$ --max-length-bytes 45000", `deletes about 6 of the 10 messages in queue "later"`},
+		{"set soon ^later$ --max-length-bytes 45000", `deletes 6 of the 10 messages in queue "later"`},
 		{"set wide ^[ab]$ --max-length 10 --priority 5", ""},
 		{"set narrow ^[abc]$ --max-length 3", ""}, // The policy "wide" wins, and c refuses publishes instead.
 		{"set cap ^b$ --operator --max-length 2", `dead-letters 8 of the 10 messages in queue "b"`},

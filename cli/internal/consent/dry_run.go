@@ -125,7 +125,10 @@ func describeLoss(l apitypes.Loss) string {
 		verb += " about"
 	}
 	text := fmt.Sprintf("%s %s %s of the %s in %s", subject, verb, ui.Thousands(l.Discarded+l.Later), ui.Plural(l.Messages, "message"), where)
-	if l.Later > 0 {
+	switch {
+	case l.Cause == apitypes.LossDeliveryLimit:
+		text += ", at their next return or when the leader changes"
+	case l.Later > 0:
 		text += fmt.Sprintf(", %s of them later", ui.Thousands(l.Later))
 	}
 	return text

@@ -15,6 +15,9 @@ func TestALossIsDescribedAsCertainlyAsTheBrokerKnowsIt(t *testing.T) {
 		`the retention may delete messages in queue "s" of vhost "shop", and the broker can't tell how many`: {
 			Vhost: "shop", Queue: "s", Cause: apitypes.LossRetention, Messages: 10, Unknown: true,
 		},
+		`the delivery limit deletes 6 of the 10 messages in queue "q", at their next return or when the leader changes`: {
+			Vhost: "/", Queue: "q", Cause: apitypes.LossDeliveryLimit, Messages: 10, Later: 6,
+		},
 		`this deletes exchange "x" with its 1 message`: {Vhost: "/", Exchange: "x", Cause: apitypes.LossDeleted, Messages: 1, Discarded: 1},
 	} {
 		if got := describeLoss(loss); got != want {

@@ -207,7 +207,14 @@ func (s *dryRunHandlers) deleteQueue(w http.ResponseWriter, r *http.Request, arg
 	if !s.declareAPI.queueExists(w, r, args) {
 		return nil
 	}
-	return topology.AppendDeleteQueue(nil, args[0], args[1], 0)
+	var refusal error
+	switch q, _, _ := s.declareAPI.source.Queue(args[0], args[1]); { // If the counts are unknown, the loss says so.
+	case isSet(r, "if-unused") && q.Consumers > 0:
+		refusal = apitypes.Invalid("the broker would refuse to delete %q: it is in use", q.Name)
+	case isSet(r, "if-empty") && q.Ready+q.Unacked+q.Delayed > 0:
+		refusal = apitypes.Invalid("the broker would refuse to delete %q: it is not empty", q.Name)
+	}
+	return opsOrFailure(w, topology.AppendDeleteQueue(nil, args[0], args[1], 0), refusal)
 }
 
 // purge needs no ops, because it changes no topology.

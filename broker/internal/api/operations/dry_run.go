@@ -132,7 +132,7 @@ func (d *dryRun) examineAll(changed []*changedQueue, examine func(string, []back
 			c.limits.Bytes = backlog.NoLimit
 		}
 		l := c.limits
-		if c.now.Ready > 0 && min(l.Bytes, l.Deliveries, l.Age) != backlog.NoLimit && (countsBodies || c.after.IsStream()) {
+		if c.now.Ready+c.now.Delayed > 0 && min(l.Bytes, l.Deliveries, l.Age) != backlog.NoLimit && (countsBodies || c.after.IsStream()) {
 			byLeader[c.now.Node] = append(byLeader[c.now.Node], c)
 		}
 	}
@@ -188,7 +188,9 @@ func (c *changedQueue) lossByLength() apitypes.Loss {
 	if !c.excess.Known {
 		loss.Discarded, loss.Estimated = c.surplusOf(q.Ready, q.BytesReady)
 	}
-	if q.Delayed > 0 {
+	if c.excess.Known && c.limits.Bytes != backlog.NoLimit {
+		loss.Later = c.excess.Later
+	} else if q.Delayed > 0 {
 		all, isEstimate := c.surplusOf(loss.Messages, q.Bytes-min(q.BytesUnacked, q.Bytes))
 		loss.Later = all - min(loss.Discarded, all)
 		loss.Estimated = loss.Estimated || isEstimate

@@ -1,11 +1,13 @@
 package backlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
 	"time"
 
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/host/slots"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
@@ -63,6 +65,7 @@ type Excess struct {
 	Known      bool   `json:"known"`
 	Surplus    uint64 `json:"surplus"`    // the ready messages beyond Length, Bytes or Age
 	Deliveries uint64 `json:"deliveries"` // the remaining ones that were requeued too often
+	Later      uint64 `json:"later"`      // those that follow when the delayed messages are due; only counted for Bytes
 }
 
 // Examine returns an Excess for each element of the list. It is not known if another broker leads the queue, or if the
@@ -97,13 +100,41 @@ func (e *examination) examine(ctx context.Context, q *topology.Queue, limits Lim
 		excess.Surplus, err = g.Operator.StreamSurplus(ctx, q.ID, queue.StreamSettings{MaxBytes: limits.Bytes, MaxAge: age})
 		return excess, err
 	}
+	kept := keptMessages{limits: limits}
+	ready := func(after entry.MessageID) ([]queue.Browsed, error) {
+		return g.Operator.Browse(ctx, q.ID, after, pageSize, false)
+	}
+	if err := e.each(ctx, q, limits, ready, kept.add); err != nil || limits.Bytes == NoLimit {
+		return kept.Excess, err
+	}
+	excess = kept.Excess
+	delayed := func(after entry.MessageID) ([]queue.Browsed, error) {
+		page, _, err := g.Operator.BrowseDelayed(ctx, q.ID, after, pageSize)
+		return page, err
+	}
+	var coming []keptMessage
+	if err := e.each(ctx, q, limits, delayed, func(m keptMessage) { coming = append(coming, m) }); err != nil {
+		return excess, err
+	}
+	base.SortStable(coming, func(a, b keptMessage) int { return cmp.Compare(a.due, b.due) })
+	for _, m := range coming {
+		kept.add(m)
+	}
+	excess.Later = kept.Surplus - excess.Surplus
+	return excess, nil
+}
+
+// each calls add for the messages on all pages, except those that consumers hold.
+func (e *examination) each(ctx context.Context, q *topology.Queue, limits Limits,
+	pageAfter func(entry.MessageID) ([]queue.Browsed, error), add func(keptMessage),
+) error {
 	var slot slots.Slot
-	reader, kept := e.Bodies.Reader(ctx, &slot), keptMessages{limits: limits}
+	reader := e.Bodies.Reader(ctx, &slot)
 	defer reader.Release()
 	for after := entry.MessageID(0); e.messages < maxExamined && e.bytes < maxExaminedBytes; {
-		page, err := g.Operator.Browse(ctx, q.ID, after, pageSize, false)
+		page, err := pageAfter(after)
 		if err != nil {
-			return excess, err
+			return err
 		}
 		for i := range page {
 			m := &page[i]
@@ -118,19 +149,19 @@ func (e *examination) examine(ctx context.Context, q *topology.Queue, limits Lim
 				content, err = reader.Content(q.Group, m.Ref)
 			}
 			if err == nil {
-				kept.add(keptMessage{uint32(len(content.Body)), uint64(m.Deliveries) > limits.Deliveries})
+				add(keptMessage{m.Due, uint32(len(content.Body)), uint64(m.Deliveries) > limits.Deliveries})
 			} else if !errors.Is(err, log.ErrNotFound) { // Otherwise the message has left the queue meanwhile.
-				return excess, err
+				return err
 			}
 		}
 		if len(page) < pageSize {
-			return kept.Excess, nil
+			return nil
 		}
 	}
-	return excess, errTooMany
+	return errTooMany
 }
 
-// keptMessages takes a queue's ready messages in the order of delivery, and drops its head as the queue would.
+// keptMessages takes a queue's messages in the order of delivery, and drops its head as the queue would.
 type keptMessages struct {
 	Excess
 	limits Limits
@@ -139,6 +170,7 @@ type keptMessages struct {
 }
 
 type keptMessage struct {
+	due               int64 // 0 for a ready message
 	size              uint32
 	isAboveDeliveries bool
 }
