@@ -41,7 +41,7 @@ type plan struct {
 	// These maps have the queues' ids in the backup as keys.
 	held  map[entry.QueueID]uint64 // the number of messages in each existing queue that is not a stream
 	rooms map[entry.QueueID]*room
-	// conflicts describes the objects that exist but differ from the backup.
+	// conflicts describes the objects that differ from the backup, or that this cluster can't take.
 	conflicts []string
 	// hasMessages says that a conflict is a queue with messages, which the option Append permits.
 	hasMessages bool
@@ -58,7 +58,7 @@ func (p *plan) err() error {
 	if p.hasMessages {
 		advice = ". To add the backup's messages to those of a queue, restore with --append"
 	}
-	return apitypes.Refused("nothing was changed, since these objects exist and differ from the backup: %s%s", p.listConflicts(), advice)
+	return apitypes.Refused("nothing was changed, since the backup conflicts with this cluster: %s%s", p.listConflicts(), advice)
 }
 
 func (p *plan) listConflicts() string {
