@@ -149,7 +149,12 @@ func emptyQueue(c *cli.Context, vhost, queue string) error {
 	if c.Bool("quiet") {
 		return exit.Silently(exit.Empty)
 	}
-	if cause := diagnose.OfEmptyQueue(c, vhost, queue); cause != nil {
+	q := diagnose.Queue(c, vhost, queue)
+	if q != nil && q.Paused {
+		return exit.Errorf(exit.Empty, "to let it deliver: "+ui.CommandLine("queue resume", vhost, []string{queue}),
+			"queue %q is paused, with %s", queue, ui.Plural(q.Ready, "ready message"))
+	}
+	if cause := diagnose.OfEmptyQueue(q); cause != nil {
 		return exit.Errorf(exit.Empty, cause.Hint, "queue %q holds no message that is ready, only %s", queue, cause.Text)
 	}
 	return exit.Errorf(exit.Empty, "", "queue %q holds no message", queue)

@@ -158,7 +158,7 @@ func (p *peeker) report(c *cli.Context, l *listing) error {
 	case n == 0 && c.IsSet("match"):
 		return exit.Errorf(exit.Empty, hint, "none of %s in queue %q has %q", ui.Plural(l.looked, "message"), l.queue, c.String("match"))
 	case n == 0 && hint == "" && !l.isDelayed:
-		if cause := diagnose.OfEmptyQueue(c, c.String("vhost"), l.queue); cause != nil {
+		if cause := diagnose.OfEmptyQueue(diagnose.Queue(c, c.String("vhost"), l.queue)); cause != nil {
 			return exit.Errorf(exit.Empty, cause.Hint, "found no message to show in queue %q, which has %s", l.queue, cause.Text)
 		}
 		fallthrough

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/url"
 
 	"github.com/urfave/cli/v2"
 
@@ -54,12 +55,35 @@ func setQueue(c *cli.Context, name string) error {
 		if err != nil {
 			return err
 		}
+		warnOfIdleOverrides(ctx, c, a, q, change)
 		overrides := "no overrides"
 		if table, _ := argflags.ParseObject(string(q.Overrides)); len(table) > 0 {
 			overrides = "the overrides " + ui.ShellLine(argflags.OverrideWords(table))
 		}
 		return ui.Report(c, q, "queue %q has %s", name, overrides)
 	})
+}
+
+// warnOfIdleOverrides names the new overrides that the broker accepts, but that can't do what the operator expects.
+func warnOfIdleOverrides(ctx context.Context, c *cli.Context, a *api.Client, q *changedQueue, change json.RawMessage) {
+	changed, _ := argflags.ParseObject(string(change))
+	isSet := func(key string) bool { return changed[key] != nil && q.inForce(key) != "" }
+	for _, setting := range catalogue.All() {
+		if setting.Needs == "" || !isSet(setting.PolicyKey) || changed[setting.PolicyKey] == "disabled" {
+			continue
+		}
+		if needed := catalogue.Named(setting.Needs); q.inForce(needed.PolicyKey) == "" {
+			ui.Say(c, "warning: --%s has no effect without --%s", setting.Flag, needed.Flag)
+		}
+	}
+	if isSet("ack-quorum") && q.InMemory {
+		ui.Say(c, "warning: --ack-quorum has no effect, because the queue is in one broker's memory")
+	}
+	if exchange, _ := changed["dead-letter-exchange"].(string); exchange != "" {
+		if err := a.Get(ctx, "exchanges/"+url.PathEscape(q.Vhost)+"/"+url.PathEscape(exchange), &struct{}{}); exit.IsNotFound(err) {
+			ui.Say(c, "warning: there is no exchange %q, so the queue's dead letters reach no queue", exchange)
+		}
+	}
 }
 
 // wantedOverrides reads the flags of "queue set".
@@ -112,10 +136,13 @@ limits go on removing messages.`,
 				return err
 			}
 			for _, key := range []string{"message-ttl", "max-length", "max-length-bytes"} {
-				if value := string(q.InForce[key].Value); value != "" && value != "null" {
+				if value := q.inForce(key); value != "" {
 					ui.Say(c, "warning: %s %s still applies; to lift it: %s", key, value,
 						ui.CommandLine("queue set", q.Vhost, []string{name}, "--off", key))
 				}
+			}
+			if q.InMemory {
+				ui.Say(c, "warning: the queue is in one broker's memory, so its messages and its pause end when that broker stops")
 			}
 			return ui.Report(c, q, "queue %q is paused", name)
 		}),
@@ -142,8 +169,17 @@ type changedQueue struct {
 	Name      string                  `json:"name"`
 	Vhost     string                  `json:"vhost"`
 	Paused    bool                    `json:"paused"`
+	InMemory  bool                    `json:"in_memory,omitempty"`
 	Overrides json.RawMessage         `json:"overrides,omitempty"`
 	InForce   map[string]shownSetting `json:"settings_in_force"`
+}
+
+// inForce returns a setting's value as JSON, or "" if it is not set or is turned off.
+func (q *changedQueue) inForce(key string) string {
+	if value := string(q.InForce[key].Value); value != "null" {
+		return value
+	}
+	return ""
 }
 
 // changeQueue sends a request to a path below the queue's, and returns the queue as it is afterwards.

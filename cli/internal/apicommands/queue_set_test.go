@@ -37,12 +37,26 @@ func TestQueueSetRaisesALimitAndSaysWhereEachValueComesFrom(t *testing.T) {
 	run("queue set other --ttl 1m").Want(t, exit.NotFound, `there is no queue "other"`)
 }
 
+func TestQueueSetWarnsOfAnOverrideWithoutEffect(t *testing.T) {
+	run := startShell(t)
+	run("queue declare q --transient").Want(t, exit.OK)
+	run("queue set q --dead-letter-key k").Want(t, exit.OK, "--dead-letter-key has no effect without --dead-letter")
+	run("queue set q --retry all").Want(t, exit.OK, "--retry has no effect without --retry-min")
+	run("queue set q --dead-letter typo").Want(t, exit.OK, `there is no exchange "typo"`)
+	run("queue set q --ack-quorum all").Want(t, exit.OK, "--ack-quorum has no effect")
+	for _, flags := range []string{"--retry disabled", "--retry all --retry-min 1s", "--dead-letter amq.fanout", "--dead-letter-key k", "--off dead-letter"} {
+		if r := run("queue set q "+flags).Want(t, exit.OK); strings.Contains(r.Stderr, "warning") {
+			t.Errorf("want no warning of %s, got %s", flags, r.Stderr)
+		}
+	}
+}
+
 func TestAPausedQueueInMemoryDeliversNothingUntilItIsResumed(t *testing.T) {
 	run := startShell(t)
 	run("queue declare q --transient --ttl 1h").Want(t, exit.OK)
-	run("queue pause q").Want(t, exit.OK, "message-ttl 3600000 still applies", `queue "q" is paused`)
+	run("queue pause q").Want(t, exit.OK, "message-ttl 3600000 still applies", "its pause end when that broker stops", `queue "q" is paused`)
 	run("publish q m").Want(t, exit.OK)
-	run("get q").Want(t, exit.Empty)
+	run("get q").Want(t, exit.Empty, `queue "q" is paused, with 1 ready message`, "mirrormq queue resume q")
 	testsupport.ExpectText(t, "queues", oneLine(run("queues --columns name,state,stored").Stdout), "q paused memory")
 	testsupport.ExpectText(t, "queue show", run("queue show q").Stdout, "Needs attention: paused")
 	run("queue resume q").Want(t, exit.OK)
@@ -91,4 +105,15 @@ func TestOnlyAnAdministratorOverridesAndOnlyAQueuesOwnerPauses(t *testing.T) {
 	run("queue set mine --max-length 1").Want(t, exit.Refused, "Not administrator user")
 	run("queue pause theirs").Want(t, exit.Refused, "access to queue 'theirs'")
 	run("queue pause mine").Want(t, exit.OK)
+}
+
+func TestOnlyAnAdministratorHoldsTheFormatLevel(t *testing.T) {
+	run := startShell(t)
+	importText(t, `{"users":[{"name":"dev","password":"secret","tags":["policymaker","monitoring"]}]}`).Want(t, exit.OK)
+	run("upgrade hold").Want(t, exit.OK, "this hold opens no way back")
+	asDev := " --api http://dev:secret@" + os.Getenv("MIRRORMQ_API")[strings.LastIndexAny(os.Getenv("MIRRORMQ_API"), "/@")+1:]
+	run("upgrade hold"+asDev).Want(t, exit.Refused, "Not administrator user")
+	run("upgrade finish"+asDev).Want(t, exit.Refused, "Not administrator user")
+	testsupport.ExpectText(t, "status", run("status").Stdout, "the level is held for the next upgrade")
+	run("upgrade finish").Want(t, exit.OK, "is not held")
 }

@@ -104,6 +104,9 @@ func holdLevel(ctx context.Context, c *cli.Context, a *api.Client) error {
 	if after.FormatLevel > level {
 		return exit.Errorf(exit.Refused, "run the command again to hold that level", "the format level has just risen to %d", after.FormatLevel)
 	}
+	if level >= topology.FormatLevel {
+		ui.Say(c, "warning: the level has risen to %d already, so this hold opens no way back to a release of a lower level", level)
+	}
 	return ui.Report(c, levelResult{level, true}, "the format level is held at %d, until mirrormq upgrade finish", level)
 }
 
@@ -133,7 +136,10 @@ func printUpgrade(p *ui.Lines, v *apitypes.Cluster) {
 	if u == nil {
 		return
 	}
-	if u.Held {
+	switch {
+	case u.Held && len(u.Features) == 0:
+		p.Line("Upgrade      the level is held for the next upgrade; to end that: mirrormq upgrade finish")
+	case u.Held:
 		p.Line("Upgrade      the level is held, so that you can go back; to end that: mirrormq upgrade finish")
 	}
 	if len(u.Brokers) > 0 {

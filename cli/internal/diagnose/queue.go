@@ -35,17 +35,16 @@ func Unacked(q *apitypes.Queue) string {
 }
 
 // OfEmptyQueue returns the other messages of a queue that has no ready one. It returns nil if there are none, or if
-// the HTTP API doesn't tell. REQUIRES: the command has asked for its brokers.
-func OfEmptyQueue(c *cli.Context, vhost, name string) *Cause {
-	q := Queue(c, vhost, name)
+// q is nil.
+func OfEmptyQueue(q *apitypes.Queue) *Cause {
 	if q == nil || q.Unacked+q.Delayed == 0 {
 		return nil
 	}
 	delayed := ui.Plural(q.Delayed, "delayed message")
 	if q.Unacked == 0 {
-		return &Cause{Text: delayed, Hint: "see " + ui.CommandLine("delayed list", vhost, []string{name})}
+		return &Cause{Text: delayed, Hint: "see " + ui.CommandLine("delayed list", q.Vhost, []string{q.Name})}
 	}
-	cause := &Cause{Text: Unacked(q), Hint: "see " + ui.CommandLine("queue show", vhost, []string{name})}
+	cause := &Cause{Text: Unacked(q), Hint: "see " + ui.CommandLine("queue show", q.Vhost, []string{q.Name})}
 	if q.Delayed > 0 {
 		cause.Text += " and " + delayed
 	}

@@ -305,7 +305,20 @@ func (s *parameterHandlers) globalParameter(w http.ResponseWriter, r *http.Reque
 	}
 }
 
+// mayChangeGlobal is like mayChange, for a global parameter. Only an administrator decides on the format level, because
+// its rise can't be undone.
+func mayChangeGlobal(w http.ResponseWriter, r *http.Request, name string) bool {
+	if name == parameters.HeldFormatLevel && !viewerOf(r).has(administrating) {
+		refuse(w, refusals[administrating])
+		return false
+	}
+	return true
+}
+
 func (s *parameterHandlers) putGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
+	if !mayChangeGlobal(w, r, args[0]) {
+		return
+	}
 	value, ok := decodeValue(w, r)
 	if !ok {
 		return
@@ -318,6 +331,9 @@ func (s *parameterHandlers) putGlobalParameter(w http.ResponseWriter, r *http.Re
 }
 
 func (s *parameterHandlers) deleteGlobalParameter(w http.ResponseWriter, r *http.Request, args []string) {
+	if !mayChangeGlobal(w, r, args[0]) {
+		return
+	}
 	ops := topology.AppendPutParameter(nil, parameters.Parameter{Name: args[0]}) // An empty value deletes.
 	s.apply(w, r, "global parameter deleted over http", args[0], edit{ops: ops})
 }
