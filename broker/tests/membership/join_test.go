@@ -21,8 +21,10 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 0 })
 	p := bt.Confirming(t, c.Address("b1"))
 	const queues, each = 5, 400
+	var homes [queues]entry.GroupID
 	for q := range queues {
 		p.Declare(fmt.Sprint("q", q), bt.DurableQueue)
+		homes[q] = bt.GroupOf(t, c.Brokers["b1"], fmt.Sprint("q", q))
 	}
 	sent := uint64(0)
 	publish := func() {
@@ -56,8 +58,8 @@ func TestBrokersJoinWithActiveClients(t *testing.T) {
 		awaitPreferredLeader(c, bt.FirstGroup+g)
 	}
 	for q := range queues {
-		if got := bt.GroupOf(t, c.Brokers["b1"], fmt.Sprint("q", q)); got != bt.FirstGroup {
-			t.Fatalf("queue %d is in group %d, want all still in the first group", q, got)
+		if got := bt.GroupOf(t, c.Brokers["b1"], fmt.Sprint("q", q)); got != homes[q] {
+			t.Fatalf("queue %d is in group %d, want it still in group %d", q, got, homes[q])
 		}
 	}
 	c.Stop("b4", "b5")

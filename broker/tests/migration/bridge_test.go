@@ -64,7 +64,7 @@ func TestAMessageFollowsItsConsumerAndStaysTheSame(t *testing.T) {
 
 	// The bridge's own consumer must not keep an exclusive one out.
 	d = bt.Next(t, consumeWithAcks(here, "jobs", "third", true))
-	headers["x-delivery-count"] = 1
+	headers["x-delivery-count"], headers["x-acquired-count"] = 1, 1
 	if d.Exchange != "events" || d.RoutingKey != "job.new" || !d.Redelivered || fmt.Sprint(d.Headers) != fmt.Sprint(headers) {
 		t.Errorf("got %+v, want the original message with the redelivered flag", d)
 	}
