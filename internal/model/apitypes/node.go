@@ -110,6 +110,8 @@ type SetAside struct {
 	Queue    string `json:"queue,omitempty"`
 	Messages uint64 `json:"messages,omitempty"`
 	File     string `json:"file"` // keeps the damaged bytes
+	// AtLeast is set if the same file has messages that can't be counted, which may be this queue's too.
+	AtLeast bool `json:"at_least,omitempty"`
 	// Definitions says what the damage has done to the definitions.
 	Definitions string `json:"definitions,omitempty"`
 }
@@ -133,6 +135,8 @@ func (s SetAside) String() string {
 			s.Queue, s.Vhost, s.File)
 	case s.Queue == "":
 		return "a part of the log was unreadable, and its messages can't be counted; the bytes are in " + s.File
+	case s.AtLeast:
+		return fmt.Sprintf("queue %q in vhost %q has lost at least %d of its messages; the bytes are in %s", s.Queue, s.Vhost, s.Messages, s.File)
 	}
 	return fmt.Sprintf("queue %q in vhost %q has lost %d of its messages; the bytes are in %s", s.Queue, s.Vhost, s.Messages, s.File)
 }

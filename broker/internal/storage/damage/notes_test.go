@@ -1,6 +1,7 @@
 package damage
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -53,4 +54,13 @@ func TestTheListNamesWhatIsReadableAndEndsWithItsFile(t *testing.T) {
 	if left, _ := os.ReadDir(dir); len(listed)+len(left) > 0 {
 		t.Errorf("got the notes %v and the files %v after the deletion, want none", listed, left)
 	}
+}
+
+func TestACountBesideUncountedMessagesIsALowerBound(t *testing.T) {
+	hit := queue.Hit{Holders: []queue.Holder{{Vhost: "/", Name: "q", Count: 1}}}
+	testsupport.ExpectText(t, "the losses", fmt.Sprint(lossesOfHit(hit, "f")), "has lost 1 of its messages; the bytes are in f]")
+	hit.HasUnknown = true
+	losses := fmt.Sprint(lossesOfHit(hit, "f"))
+	testsupport.ExpectText(t, "the losses", losses, "has lost at least 1 of its messages")
+	testsupport.ExpectText(t, "the losses", losses, "can't be counted")
 }

@@ -152,11 +152,19 @@ func (s *Salvage) applyRemains(index uint64) error {
 	for _, h := range hit.Holders {
 		s.Removed = append(s.Removed, queue.Removed{Queue: h.Queue, Why: figures.Damaged, N: h.Count})
 	}
+	return s.Notes.write(kept, s.Group, lossesOfHit(hit, kept), rowsOf(hit.Holders, remains.Find)...)
+}
+
+// lossesOfHit is like lossesOf, and adds the messages that can't be counted.
+func lossesOfHit(hit queue.Hit, kept string) []apitypes.SetAside {
 	losses := lossesOf(hit.Holders, kept)
+	for i := range losses {
+		losses[i].AtLeast = hit.HasUnknown
+	}
 	if hit.HasUnknown || len(losses) == 0 {
 		losses = append(losses, apitypes.SetAside{File: kept})
 	}
-	return s.Notes.write(kept, s.Group, losses, rowsOf(hit.Holders, remains.Find)...)
+	return losses
 }
 
 // timeAfter returns a time for an entry that has lost its own. An earlier one could make its messages expire at once.
