@@ -211,7 +211,13 @@ func (t Target) describe(ctx context.Context, queue, quorum string) report.Setup
 	s.Brokers, s.Copies, s.AckQuorum = max(s.Brokers, len(t.URLs), len(q.Members)), len(q.Members), q.AckQuorum
 	var c apitypes.Cluster
 	if t.api != nil && t.api(ctx, "cluster", &c) == nil && len(c.Brokers) > 0 {
-		s.Brokers = len(slices.DeleteFunc(c.Brokers, func(b apitypes.Broker) bool { return b.State == "removed" }))
+		members := slices.DeleteFunc(c.Brokers, func(b apitypes.Broker) bool { return b.State == "removed" })
+		s.Brokers = len(members)
+		for _, b := range members {
+			if !b.Running && t.isUsers() {
+				s.Down = append(s.Down, b.Name)
+			}
+		}
 		s.Copies = cmp.Or(s.Copies, min(c.Replicas, s.Brokers))
 		quorum = cmp.Or(quorum, c.AckQuorum, "majority")
 	} else if !t.isMirrorMQ() {

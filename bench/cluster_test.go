@@ -27,13 +27,16 @@ func TestAGreetingNamesTheRealProductAndTheOtherBrokers(t *testing.T) {
 
 func TestASetupSaysOnlyWhatIsKnown(t *testing.T) {
 	const (
+		up      = `{"running": true}, `
 		queue   = `{"members": ["b1", "b2", "b3"]}`
-		cluster = `{"ack_quorum": "leader", "copies": 3, "brokers": [{}, {}, {}, {}, {"state": "removed"}]}`
+		cluster = `{"ack_quorum": "leader", "copies": 3, "brokers": [` + up + up + up + up + `{"state": "removed"}]}`
+		reduced = `{"copies": 3, "brokers": [` + up + up + `{"name": "b3"}]}`
 	)
 	for _, c := range []struct{ product, queue, cluster, asked, want string }{
 		{"MirrorMQ", queue, cluster, "", "4 brokers of MirrorMQ at a, 3 copies, ack quorum leader"},
 		{"MirrorMQ", queue, cluster, "all", "4 brokers of MirrorMQ at a, 3 copies, ack quorum all"},
 		{"MirrorMQ", `{"ack_quorum": "2"}`, cluster, "all", "4 brokers of MirrorMQ at a, 3 copies, ack quorum 2"},
+		{"MirrorMQ", queue, reduced, "all", "3 brokers of MirrorMQ at a, b3 down, 3 copies, ack quorum all"},
 		{"MirrorMQ", "", "", "all", "2 brokers of MirrorMQ at a, copies unknown, ack quorum all"},
 		{"MirrorMQ", "", "", "", "2 brokers of MirrorMQ at a, copies unknown, ack quorum unknown"},
 		{"RabbitMQ", queue, "", "all", "3 brokers of RabbitMQ at a, 3 copies, ack quorum unknown"},

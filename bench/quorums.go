@@ -73,9 +73,12 @@ func (p *pricing) onRunning(ctx context.Context, target Target) error {
 	if setup.Copies == 1 {
 		return fmt.Errorf("bench: %s keeps one copy of a queue, so all quorums are the same: name a cluster, or start one with --brokers 3", setup.Addresses[0])
 	}
+	for _, name := range setup.Down {
+		fmt.Fprintf(p.log, "bench: %s is down, so the quorum all confirms nothing for a queue with a replica there\n", name)
+	}
 	at := seated{Target: target, urls: target.urlsByName(ctx)}
 	cases := []quorumCase{fullSpeed, atLeader, atMirror}
-	if len(at.urls) < max(setup.Brokers, 2) {
+	if len(at.urls) < max(setup.Brokers-len(setup.Down), 2) {
 		at.urls, cases = nil, []quorumCase{fullSpeed, atAnyBroker}
 		fmt.Fprintln(p.log, "bench: the clients use any broker: to find the leader, bench needs each broker's own address, and the HTTP API")
 	}
@@ -168,7 +171,7 @@ func (p *pricing) compare(ctx context.Context, cases []quorumCase, with func(pla
 			if result.AckQuorum != quorum {
 				return fmt.Errorf("bench: a queue that asks for the quorum %s gets %s: check the policies that match mirrormq-bench-*", quorum, result.AckQuorum)
 			}
-			fmt.Fprintf(p.log, "%s: %.0f msgs/s, confirm %s\n", task, result.Rate(), result.Confirm)
+			fmt.Fprintf(p.log, "%s: %s\n", task, outcomeOf(result))
 			if err := fault(result); err != nil && (c != killedLeader || quorum != "leader") {
 				p.broken = errors.Join(p.broken, fmt.Errorf("%s, %s: %w", c.name, quorum, err))
 			}
@@ -176,6 +179,14 @@ func (p *pricing) compare(ctx context.Context, cases []quorumCase, with func(pla
 		p.comparisons = append(p.comparisons, comparison)
 	}
 	return nil
+}
+
+// outcomeOf describes a run in a few words. A run without a confirm gets no rate, although its consumer may get messages.
+func outcomeOf(r report.Report) string {
+	if r.Confirmed == 0 && r.Confirm.Count == 0 {
+		return "no confirm"
+	}
+	return fmt.Sprintf("%.0f msgs/s, confirm %s", r.Rate(), r.Confirm)
 }
 
 func (p *pricing) scenarioOf(c quorumCase, quorum string) Scenario {

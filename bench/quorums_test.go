@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
@@ -85,5 +86,11 @@ func TestDelaysAreDifferentTimes(t *testing.T) {
 		if got, err := parseDelays(list); !slices.Equal(got, want) || (err == nil) != (want != nil) {
 			t.Errorf("%q: got %v and %v, want %v", list, got, err, want)
 		}
+	}
+}
+
+func TestARunWithoutAConfirmHasNoRate(t *testing.T) {
+	if got := outcomeOf(report.Report{Consumed: 10, Measured: time.Second}); got != "no confirm" {
+		t.Errorf("got %q, want no confirm", got)
 	}
 }

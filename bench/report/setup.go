@@ -17,6 +17,8 @@ type Setup struct {
 	Addresses []string `json:",omitempty"`
 	// Brokers is the size of the cluster. Copies is the number of brokers that keep a queue, or 0 if unknown.
 	Brokers, Copies int
+	// Down names the brokers of a running cluster that were down.
+	Down []string `json:",omitempty"`
 	// AckQuorum is the quorum of the run's queues, or "" if unknown.
 	AckQuorum string
 	// Client names the client library.
@@ -40,6 +42,9 @@ func (s Setup) cluster() string {
 		text += " at " + strings.Join(s.Addresses, " ")
 	} else {
 		text += " started by bench"
+	}
+	if len(s.Down) > 0 {
+		text += ", " + strings.Join(s.Down, " and ") + " down"
 	}
 	if s.Delay > 0 {
 		text += ", " + delayText(s.Delay) + " apart"
