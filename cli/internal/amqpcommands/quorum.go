@@ -14,6 +14,8 @@ import (
 	"github.com/mirrormq/mirrormq/internal/model/fieldvalue"
 )
 
+const inMemoryWarning = "warning: --ack-quorum has no effect, because the queue is in one broker's memory"
+
 // readAckQuorum returns the value of --ack-quorum, or "".
 func readAckQuorum(c *cli.Context) (string, error) {
 	if !c.IsSet("ack-quorum") {
@@ -45,12 +47,17 @@ func isLeaderOnly(quorum string) bool { return quorum == "leader" || quorum == "
 // checkAckQuorum refuses an --ack-quorum below the queue's own, because the publishes would wait for the queue's.
 // REQUIRES: the command has asked for its brokers.
 func (p *publisher) checkAckQuorum(c *cli.Context, to destination) error {
-	if p.quorum == "" || p.quorum == "all" {
+	if p.quorum == "" {
 		return nil
 	}
 	if to.isQueue {
-		if q := diagnose.Queue(c, cmp.Or(c.String("vhost"), "/"), to.key); q != nil && q.AckQuorum != "" {
-			if replicas := max(len(q.Members), 1); disksOf(q.AckQuorum, replicas) <= disksOf(p.quorum, replicas) {
+		q := diagnose.Queue(c, cmp.Or(c.String("vhost"), "/"), to.key)
+		if q != nil && q.InMemory {
+			ui.Say(c, inMemoryWarning)
+			return nil
+		}
+		if q != nil && q.AckQuorum != "" {
+			if replicas := max(len(q.Members), 1); p.quorum == "all" || disksOf(q.AckQuorum, replicas) <= disksOf(p.quorum, replicas) {
 				return nil
 			}
 			change := ui.CommandLine("policy set", p.vhost, []string{"NAME", "^" + regexp.QuoteMeta(to.key) + "$"}, "--ack-quorum", p.quorum)
@@ -64,14 +71,16 @@ func (p *publisher) checkAckQuorum(c *cli.Context, to destination) error {
 	return nil
 }
 
-// tellAckQuorum says where a queue that was declared with --ack-quorum waits for more than that.
+// tellAckQuorum says where a queue that was declared with --ack-quorum waits for more than that, or for no disk.
 // REQUIRES: the command has asked for its brokers.
 func tellAckQuorum(c *cli.Context, vhost, queue string) {
-	if selected := c.String("ack-quorum"); selected == "" || selected == "all" {
+	if selected := c.String("ack-quorum"); selected == "" || (selected == "all" && !c.Bool("transient")) {
 		return
 	}
 	switch q := diagnose.Queue(c, vhost, queue); {
 	case q == nil:
+	case q.InMemory:
+		ui.Say(c, inMemoryWarning)
 	case q.AckQuorumNote != "":
 		ui.Say(c, "the ack quorum is %s; %s", q.AckQuorum, q.AckQuorumNote)
 	case q.Overrides["ack-quorum"] != nil:

@@ -202,3 +202,14 @@ func TestTheSDKAndPublishWaitForTheSelectedAckQuorum(t *testing.T) {
 		return strings.Contains(clitest.Run(t, "", "queue", "show", "q", "--api", first.api).Stdout, want)
 	})
 }
+
+func TestAnAckQuorumForAQueueInMemoryGetsAWarning(t *testing.T) {
+	url, _ := clitest.StartBroker(t)
+	c := clitest.Shell{URL: url}
+	const want = "--ack-quorum has no effect"
+	for _, line := range []string{"queue declare q --transient --ack-quorum all", "publish q m --ack-quorum all"} {
+		wait.For(t, "the warning of "+line, func() bool { // The command asks the HTTP API only briefly.
+			return strings.Contains(c.Run(t, "", strings.Fields(line)...).Want(t, exit.OK).Stderr, want)
+		})
+	}
+}

@@ -27,7 +27,7 @@ func CheckArgument(a *catalogue.Argument, v any, arguments amqp.Table) string {
 		return ""
 	case a.Has(catalogue.AckQuorum):
 		if _, ok := AckQuorum(v); !ok {
-			return "invalid_ack_quorum"
+			return "invalid_ack_quorum: use leader, majority, all or a number"
 		}
 	case a.Has(catalogue.HeaderName):
 		return CheckHeaderName(v)

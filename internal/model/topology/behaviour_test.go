@@ -218,7 +218,7 @@ func TestBehaviour03InvalidArguments(t *testing.T) {
 		{quorum("x-quorum-initial-group-size", int32(0)), "x-quorum-initial-group-size@: {value_zero,0}"},
 		{quorum("x-queue-leader-locator", "zz"), "x-queue-leader-locator@: invalid_queue_locator_arg"},
 		{T{"x-queue-type": "quorum", "x-queue-mode": "lazy", "x-message-ttl": int32(-1)}, "x-message-ttl@: {value_negative,-1}"},
-		{T{"x-ack-quorum": "some"}, "x-ack-quorum@: invalid_ack_quorum"}, // a MirrorMQ extension
+		{T{"x-ack-quorum": "some"}, "x-ack-quorum@: invalid_ack_quorum: use leader, majority, all or a number"}, // a MirrorMQ extension
 		{T{"x-ack-quorum": "2"}, ""},
 		{T{"x-unknown": "zz"}, ""},
 	} {
