@@ -23,6 +23,7 @@ const (
 	// recordBytes is about how much memory a copied message needs.
 	recordBytes = 28
 	// smallCopy is the size up to which no broker is asked for its room. The log itself takes space in such steps.
+	// That much memory is never refused either, so a small queue can move during a memory alarm.
 	smallCopy = 1 << 20
 )
 
@@ -96,7 +97,7 @@ func (r *Relocator) checkFit(rooms map[string]figures.Spare, q *topology.Queue, 
 		case size.Disk > disk:
 			return fmt.Errorf("%w: queue %q needs %s, and %s has only %s above its limit",
 				errNoDisk, q.Name, bytesize.Format(size.Disk), broker, bytesize.Format(disk))
-		case size.Memory > memory:
+		case size.Memory > max(memory, smallCopy):
 			return fmt.Errorf("%w: queue %q needs %s, and %s has only %s below its watermark",
 				errNoMemory, q.Name, bytesize.Format(size.Memory), broker, bytesize.Format(memory))
 		}
