@@ -30,8 +30,13 @@ func holdOp(q *topology.Queue) []byte {
 }
 
 func handOverOp(q *topology.Queue) []byte {
-	op := topology.AppendSetMove(nil, q.ID, q.Epoch, topology.Move{To: q.Move.To, HandedOver: true})
-	return op[:len(op)-1] // The notes follow.
+	return topology.AppendSetMove(nil, q.ID, q.Epoch, topology.Move{To: q.Move.To, HandedOver: true})
+}
+
+// handOverStart is handOverOp up to its notes, which only the mover knows.
+func handOverStart(q *topology.Queue) []byte {
+	op := handOverOp(q)
+	return op[:len(op)-1]
 }
 
 func endOp(q *topology.Queue) []byte {
@@ -43,13 +48,13 @@ func copyOp(q *topology.Queue) []byte {
 }
 
 var (
-	stepBegun     = moveStep{name: "begun", op: copyOp, isApplied: true}     // nothing is copied yet
-	stepCopied    = moveStep{name: "copied", op: holdOp}                     // the old group still serves the queue
-	stepHeld      = moveStep{name: "held", op: holdOp, isApplied: true}      // the brokers keep requests back
-	stepFrozen    = moveStep{name: "frozen", op: handOverOp}                 // both groups have the frozen queue
-	stepCancelled = moveStep{name: "cancelled", op: handOverOp, fails: true} // likewise, but the queue will stay
-	stepOpened    = moveStep{name: "opened", op: endOp}                      // the new group has thawed the queue
-	stepEnded     = moveStep{name: "ended", op: endOp, isApplied: true}      // the old group still has the frozen queue
+	stepBegun     = moveStep{name: "begun", op: copyOp, isApplied: true}        // nothing is copied yet
+	stepCopied    = moveStep{name: "copied", op: holdOp}                        // the old group still serves the queue
+	stepHeld      = moveStep{name: "held", op: holdOp, isApplied: true}         // the brokers keep requests back
+	stepFrozen    = moveStep{name: "frozen", op: handOverStart}                 // both groups have the frozen queue
+	stepCancelled = moveStep{name: "cancelled", op: handOverStart, fails: true} // likewise, but the queue will stay
+	stepOpened    = moveStep{name: "opened", op: endOp}                         // the new group has thawed the queue
+	stepEnded     = moveStep{name: "ended", op: endOp, isApplied: true}         // the old group still has the frozen queue
 	moveSteps     = []moveStep{stepBegun, stepCopied, stepHeld, stepFrozen, stepCancelled, stepOpened, stepEnded}
 
 	errLostStep = errors.New("the test has dropped a step")

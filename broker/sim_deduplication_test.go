@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,8 +96,9 @@ func (c *simRepeater) publish(p *simProcess) {
 			return
 		}
 		c.confirmed++
-		if len(o.Ops) > 0 || s.model.enqueued[body] != 1 {
-			s.fatalf("%s is confirmed with the results %+v, and was enqueued %d times; want no results, and once", body, o.Ops, s.model.enqueued[body])
+		hasFailed := slices.ContainsFunc(o.Ops, func(r queue.OpResult) bool { return !r.IsDuplicate() })
+		if hasFailed || s.model.enqueued[body] != 1 {
+			s.fatalf("%s is confirmed with the results %+v, and was enqueued %d times; want no failure, and once", body, o.Ops, s.model.enqueued[body])
 		}
 	}})
 }

@@ -38,16 +38,21 @@ func moveOften(t *testing.T, seed uint64, overlaps bool) (s *simulation, hash ui
 }
 
 func TestSimulatedQueuesThatMoveAnswerAsAnyOther(t *testing.T) {
-	for _, seed := range scaledSeeds(simSeedsPerMoveRun) {
+	seeds, hasMoved := scaledSeeds(simSeedsPerMoveRun), false
+	for *simSeed == 0 && len(seeds) < 3 { // The faults of one seed can stop all of its moves.
+		seeds = append(seeds, seeds[len(seeds)-1]+1)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprintf("seed %d, %s", seed, drawPlan(seed).name), func(t *testing.T) {
 			s, hash := moveOften(t, seed, seed%3 != 0)
 			s.report(hash)
 			moves := s.model.moves
 			t.Logf("%d moves have arrived, %d were cancelled after the freeze; faults by step: %v", moves.arrived, moves.cancelled, moves.struck)
-			if moves.arrived == 0 && seed == 1 {
-				t.Error("no queue has moved, want some")
-			}
+			hasMoved = hasMoved || moves.arrived > 0
 		})
+	}
+	if !hasMoved && *simSeed == 0 {
+		t.Error("no queue has moved, want some")
 	}
 }
 

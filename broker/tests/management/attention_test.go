@@ -21,6 +21,8 @@ func TestAnotherBrokerSeesUnroutablePublishes(t *testing.T) {
 	wait.For(t, "the publishes are reported, and the history has them", func() bool {
 		c.Send("amq.direct", "typo", amqp091.Publishing{})
 		found = bt.Get[[]apitypes.Attention](t, asked, "attention")
+		// On a busy machine, a broker can count as sick too.
+		found = slices.DeleteFunc(found, func(a apitypes.Attention) bool { return a.Reason == apitypes.ReasonSick })
 		h := bt.Get[apitypes.History](t, asked, "history/%2f")
 		return len(found) > 0 && slices.ContainsFunc(h.Unroutable, func(rate float64) bool { return rate > 0 })
 	})

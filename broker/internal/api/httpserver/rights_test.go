@@ -18,7 +18,7 @@ var neededRights = []struct {
 	{administrating, `\w+ (users|permissions|topic-permissions|definitions|all-configuration|backup|restore|migration|reset)(/.*)?`},
 	{administrating, `\w+ (login-test|rebalance/queues|static-shovels/.*|cluster/.*|queues/\*/\*/(actions|overrides)|feature-flags/.*)`},
 	{administrating, `\w+ (vhosts/\*(/(deletion|start|permissions|topic-permissions).*)?|(vhost-limits|user-limits|operator-policies)/\*/\*.*)`},
-	{administrating, `(PUT|POST) (broker/.*|cluster-name)|DELETE mqtt/sessions/.*|\w+ mqtt/deletion/sessions/\*`},
+	{administrating, `(PUT|POST) (broker/.*|cluster-name)|GET broker/load|DELETE mqtt/sessions/.*|\w+ mqtt/deletion/sessions/\*`},
 	{policymaking, `\w+ (parameters|global-parameters|policies/\*/\*).*`},
 	{policymaking, `(PUT|POST|DELETE) (message-traces|shovels|federation-links)/.*`},
 	{managing, `\w+ mqtt/(deletion/)?retained/.*`},
