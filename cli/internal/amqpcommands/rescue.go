@@ -155,22 +155,29 @@ func (in *textInput) guard(c *cli.Context) (end func(failure error)) {
 	if !signal.Ignored(syscall.SIGHUP) {
 		c.Context, stopListening = signal.NotifyContext(c.Context, syscall.SIGHUP)
 	}
-	ignored := make(chan os.Signal, 1)
-	signal.Notify(ignored, os.Interrupt, syscall.SIGTERM)
+	stopIgnoring := ignoreSignals()
 	early := make(chan string, 1)
 	cancelEarly := context.AfterFunc(c.Context, func() {
-		defer signal.Stop(ignored)
+		defer stopIgnoring()
 		early <- in.rescue(c, "")
 	})
 	return func(failure error) {
 		defer stopListening()
-		defer signal.Stop(ignored)
+		defer stopIgnoring()
+		defer ignoreSignals()() // A signal during the second save would leave two files.
 		if !cancelEarly() {
 			in.rescue(c, <-early)
 		} else if failure != nil {
 			in.rescue(c, "")
 		}
 	}
+}
+
+// ignoreSignals keeps SIGINT and SIGTERM from ending the program, until stop is called.
+func ignoreSignals() (stop func()) {
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, os.Interrupt, syscall.SIGTERM)
+	return func() { signal.Stop(ignored) }
 }
 
 // rescue saves the unpublished input, and tells the user where. It replaces the file of an earlier call, unless
