@@ -22,7 +22,7 @@ func TestAnotherBrokerSeesUnroutablePublishes(t *testing.T) {
 		c.Send("amq.direct", "typo", amqp091.Publishing{})
 		found = bt.Get[[]apitypes.Attention](t, asked, "attention")
 		// On a busy machine, a broker can count as sick too.
-		found = slices.DeleteFunc(found, func(a apitypes.Attention) bool { return a.Reason == apitypes.ReasonSick })
+		found = slices.DeleteFunc(found, func(a apitypes.Attention) bool { return a.Reason == string(apitypes.Sick) })
 		h := bt.Get[apitypes.History](t, asked, "history/%2f")
 		return len(found) > 0 && slices.ContainsFunc(h.Unroutable, func(rate float64) bool { return rate > 0 })
 	})
