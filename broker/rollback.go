@@ -35,7 +35,9 @@ func (w rollbackWatch) begin() error {
 // follow ends the watch when the format level has risen. It also begins the watch at a broker that has joined a cluster
 // whose level is held.
 func (w rollbackWatch) follow(ctx context.Context, store *metadata.Store) {
-	if store.Await(ctx, func(s *topology.State) bool { return topology.IsLevelHeld(s) || s.FormatLevel() >= topology.FormatLevel }) != nil {
+	if store.Await(ctx, func(s *topology.State) bool {
+		return topology.IsLevelHeld(s) || s.FormatLevel() >= topology.FormatLevel
+	}) != nil {
 		return
 	}
 	if store.FormatLevel() < topology.FormatLevel {

@@ -128,7 +128,7 @@ type simCounts struct {
 	steps, published, confirmed, refused, delivered, acked, redelivered, excused, got, overtaken int
 	feigned                                                                                      int // first deliveries that were marked as redelivered
 	repeated, dropped                                                                            int // duplicates published by producers; duplicates dropped by groups
-	doubted, regained int // producers' confirms before the commit; those that were committed after their broker's death
+	doubted, regained                                                                            int // producers' confirms before the commit; those that were committed after their broker's death
 	checkpoints, installed, unclean, forgotten, dead, deadAgain                                  int
 	crashes, pauses, cuts, stops, transfers, moves, leaders, full, lost, stalls, breaks, torn    int
 	leaves, removed, rehomes, policies, rehomed, located                                         int
