@@ -138,3 +138,19 @@ func TestTheGroupsOwnSubmissionLingersOnlyBriefly(t *testing.T) {
 		t.Errorf("%d entries were proposed after ownLinger, want 1", c.log.proposed)
 	}
 }
+
+func TestDistantMirrorsDelayNoPublishWithAWeakQuorum(t *testing.T) {
+	for _, isWeak := range []bool{false, true} {
+		c := newClockedLoop(t)
+		c.pace.submissions, c.pace.took, c.proposedAt = sharedBy, maxPublishLinger, c.now
+		s, want := Submission{MayWait: true}, 0
+		if isWeak {
+			s.OnWeakQuorum, want = func() {}, 1
+		}
+		c.submit(s)
+		c.pass(publishLinger)
+		if c.log.proposed != want {
+			t.Errorf("weak quorum: %v: %d entries were proposed after publishLinger, want %d", isWeak, c.log.proposed, want)
+		}
+	}
+}

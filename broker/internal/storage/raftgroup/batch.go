@@ -56,6 +56,8 @@ func (l *Loop) lingerEndWith(s *Submission) (end time.Time) {
 		end = l.Now().Add(l.config.AckLinger)
 	case s.Session != 0 && l.config.CommitDelay > 0:
 		end = l.proposedAt.Add(l.config.CommitDelay)
+	case s.MayWait && l.config.AckLinger > 0 && s.OnWeakQuorum != nil: // Its confirm must not depend on the mirrors' pace.
+		end = l.proposedAt.Add(publishLinger)
 	case s.MayWait && l.config.AckLinger > 0:
 		end = l.proposedAt.Add(l.pace.linger())
 	case s.Session != 0 && l.config.AckLinger > 0 && l.config.Clustered && l.pace.isCrowdedFor(s):
