@@ -21,6 +21,7 @@ const (
 	flowDeliveryCount  = 5
 	flowLinkCredit     = 6
 	flowDrain          = 8
+	flowProperties     = 10
 
 	transferHandle     = 0
 	transferDeliveryID = 1

@@ -140,6 +140,12 @@ func (l *link) handleFlow(f *wire.Frame) {
 		l.limit = count + credit
 		return
 	}
+	if f.Fields[flowProperties].Lookup("rabbitmq:active").Kind != wire.Null { // This flow answers nothing.
+		if count != l.count || l.partial != nil {
+			l.failf("link %d learns its activity with the count %d, want %d, and between two messages", l.handle, count, l.count)
+		}
+		return
+	}
 	want := l.count
 	if l.draining {
 		want = l.limit
