@@ -178,7 +178,7 @@ func TestAMoveThatCannotSucceedDoesNotBegin(t *testing.T) {
 		"a memory alarm":        spare(figures.Spare{Disk: 1 << 30, Memory: 100 << 10}),
 	} {
 		runMoveTest(t, func(t *testing.T, u *moveTest) {
-			u.Publish(u.q, 20_000)
+			u.Publish(u.q, 50_000) // Even their records are more than a small copy.
 			change(u.mover)
 			_, err := u.mover.RelocateQueues(t.Context(), []entry.QueueID{u.q.ID}, u.to)
 			if !errors.Is(err, grouping.ErrNotNow) || !strings.Contains(err.Error(), want) || u.QueueByID(u.q.ID).Epoch != 0 {
