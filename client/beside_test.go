@@ -62,7 +62,8 @@ func TestMeasureBeside(t *testing.T) {
 	fmt.Println("| --- | --- | --- | --- | --- | --- | --- | --- |")
 	for _, l := range []load{
 		{"100 B, one at a time", 100, 1, 3000}, {"100 B, flat out", 100, 1000, 100_000},
-		{"256 KiB, one at a time", 256 << 10, 1, 400}, {"256 KiB, flat out", 256 << 10, 64, 400},
+		{"256 KiB, one at a time", 256 << 10, 1, 400},
+		{"256 KiB, flat out", 256 << 10, 64, 200}, // With 400, the consumer of nats.go can stall for good.
 	} {
 		if strings.Contains(l.name, *besideCase) {
 			l.measure(libraries)
