@@ -51,10 +51,9 @@ func TestEachBrokerListsAllReadersWithTheirLag(t *testing.T) {
 	leader := served{cluster.Brokers[cluster.Leader(bt.FirstGroup)], t}
 	p, slow := leader.publisher(), outside.login("guest")
 	p.Publish(one, 0, "a b")
-	begun := time.Now().UnixMilli() + 5
-	cluster.Eventually("the clock to set the next chunk apart", func() bool { return time.Now().UnixMilli() >= begun })
+	published := time.Now()
+	cluster.Eventually("the clock to set the next chunk apart", func() bool { return time.Since(published) > 5*time.Millisecond })
 	p.Publish(one, 0, "c d e")
-	ended := time.Now().UnixMilli()
 	slow.Call(proto.OK, proto.Subscribe, one, "s", first, uint16(1), st.Words(single))
 	slow.ExpectUpdate(one, true)(first)
 	slow.Send(proto.StoreOffset, "n", "s", uint64(0))
@@ -73,11 +72,18 @@ func TestEachBrokerListsAllReadersWithTheirLag(t *testing.T) {
 		b.awaitList(bt.Guest, "stream-copies/%2F/s", "committed_offset,readers", `[4,0]`) // The only consumer at the replica waits.
 	}
 	leader.awaitList(bt.Guest, "consumers?own=true", "active,activity_status", `[false,"waiting"]`)
+	// A chunk has its group's time, which may be a little behind this test's clock.
+	stored := bt.Get[apitypes.Browsed](t, leader.Broker, "queues/%2F/s/messages?offset=2").Messages[0].Stored
+	age := func() int64 { return time.Now().UnixMilli() - stored }
 	wait.Until(t, "each lag to have the age of the second chunk", func() error {
-		least := time.Now().UnixMilli() - ended
+		least := age()
 		for _, r := range bt.Get[[]apitypes.StreamReader](t, leader.Broker, "stream-readers") {
-			if r.State != apitypes.ReaderWaiting && (r.LagAge == nil || *r.LagAge < least || *r.LagAge > time.Now().UnixMilli()-begun+1) {
-				return fmt.Errorf("got %+v", r)
+			switch {
+			case r.State == apitypes.ReaderWaiting:
+			case r.LagAge == nil:
+				return fmt.Errorf("the lag of %q has no age", r.Name)
+			case *r.LagAge < least || *r.LagAge > age():
+				return fmt.Errorf("the lag of %q is %d ms old, want %d to %d", r.Name, *r.LagAge, least, age())
 			}
 		}
 		return nil

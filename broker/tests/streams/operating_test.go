@@ -42,7 +42,8 @@ func TestAnOperatorBrowsesByOffsetAndByTime(t *testing.T) {
 	b, c, _ := start(t)
 	fill(c)
 	last := browse(t, b, "&offset=199")[0].Stored
-	wait.For(t, "a later time", func() bool { return time.Now().UnixMilli() > last+2 })
+	browsed := time.Now()
+	wait.For(t, "a later time", func() bool { return time.Since(browsed) > 2*time.Millisecond })
 	publish(c, 200, 249)
 	for query, want := range map[string]int{
 		"": 250, "&offset=0": 250, "&offset=123": 127, "&offset=250": 0, "&match=24&offset=100": 12,
