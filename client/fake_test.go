@@ -74,7 +74,12 @@ func startFake(t testing.TB, onPublish func(*fakeChannel, published)) *fakeBroke
 	return f
 }
 
-func (f *fakeBroker) url() string { return "amqp://guest:guest@" + f.listener.Addr().String() + "/" }
+// url returns the broker's address. Its lock orders the fields that a test has set before the next connection.
+func (f *fakeBroker) url() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return "amqp://guest:guest@" + f.listener.Addr().String() + "/"
+}
 
 // stop closes the listener and all connections.
 func (f *fakeBroker) stop() {
