@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,11 +18,14 @@ import (
 	"github.com/mirrormq/mirrormq/internal/testsupport/reference"
 )
 
-const (
-	sharedHeading = "Shared flags"
-	sharedFrom    = 7 // A flag that this many commands have stands under sharedHeading.
-	linkedFrom    = 4 // A command links to an earlier one that has this many of its flags. It repeats fewer.
+// The page describes these flags once, at its top. Most commands have all of usualFlags.
+var (
+	usualFlags  = []string{"url", "api", "json", "timeout"}
+	sharedFlags = append(slices.Clone(usualFlags), "vhost", "yes", "connect-timeout")
 )
+
+// linkedFrom is the number of words from which a command links to an earlier one's flags. It repeats fewer.
+const linkedFrom = 16
 
 // listedCommand is a command that the reference describes.
 type listedCommand struct {
@@ -50,7 +54,7 @@ func linkTo(heading string) string {
 
 func TestTheReferenceIsCurrent(t *testing.T) {
 	all := listedCommands(listedCommand{Command: &cli.Command{Subcommands: newApp(commands(), nil, io.Discard, io.Discard).Commands}})
-	page := flagPage{reference.New("Commands", "the commands' help texts"), map[string]string{}}
+	page := flagPage{reference.New("Commands", "the commands' help texts"), map[flagKey]listedFlag{}}
 	page.Add("`mirrormq COMMAND --help` says more, and has examples. [Scripting](scripting.md) covers addresses, JSON and exit codes. " +
 		"RabbitMQ's tools have [their own page](../from-rabbitmq/tools.md).")
 	var index [][]string
@@ -62,78 +66,189 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 		}
 	}
 	page.Table([]string{"task", "commands"}, index)
-	page.Add("## %s", sharedHeading)
-	page.addFlags(sharedHeading, []help.FlagGroup{{Flags: sharedFlags(all)}})
+	page.addSharedFlags(all)
 	for i, c := range all {
 		if i == 0 || c.category != all[i-1].category {
 			page.Add("## %s", c.category)
 		}
-		arguments, aside, _ := strings.Cut(c.ArgsUsage, "  ")
-		synopsis := strings.TrimSpace(reference.Code(strings.TrimSpace("mirrormq "+c.path+" "+arguments)) + " " + strings.TrimSpace(aside))
-		page.Add("### %s\n\n%s: %s.", c.path, synopsis, reference.Text(c.Usage))
-		page.addFlags(c.path, help.Arrange(c.Command, layouts[c.path]))
+		page.addCommand(c)
 	}
 	page.Check(t, "../../docs/reference/commands.md")
 }
 
-// keyOf returns a text that is equal for flags with equal descriptions.
-func keyOf(f cli.Flag) string { return fmt.Sprintf("%q", help.Describe(f)) }
+// listedFlag is a flag as the page describes it.
+type listedFlag struct {
+	help.Description
+	name    string // without dashes
+	command string // the command under which it stands, or "" for a shared flag
+}
 
-// sharedFlags returns the flags that many commands have. If a name has several descriptions, it takes the commonest.
-func sharedFlags(all []listedCommand) (shared []cli.Flag) {
-	uses, commonest := map[string]int{}, map[string]cli.Flag{}
-	for _, c := range all {
-		for _, f := range c.VisibleFlags() {
-			uses[keyOf(f)]++
-			if best := commonest[f.Names()[0]]; uses[keyOf(f)] >= sharedFrom && (best == nil || uses[keyOf(f)] > uses[keyOf(best)]) {
-				commonest[f.Names()[0]] = f
-			}
-		}
+// flagKey is equal for flags that differ at most in their defaults.
+type flagKey struct{ name, usage string }
+
+func (f listedFlag) key() flagKey { return flagKey{f.Name, f.Usage} }
+
+// plainVhost matches the ways in which a help text says that --vhost chooses the command's vhost.
+var plainVhost = regexp.MustCompile(`^(the \w+'s|work in|the permissions apply in|limit the list to) VHOST$|^the VHOST of the MQTT clients$`)
+
+func describe(f cli.Flag, command string) listedFlag {
+	d := help.Describe(f)
+	if plainVhost.MatchString(d.Usage) {
+		d.Usage, d.Default = "work in VHOST, or limit a list to it", "the vhost of --url; without one, all vhosts for a list, and otherwise /"
 	}
-	for _, name := range slices.Sorted(maps.Keys(commonest)) {
-		shared = append(shared, commonest[name])
-	}
-	return shared
+	return listedFlag{d, f.Names()[0], command}
+}
+
+// hasUsualVariable reports whether the flag's variable follows from its name.
+func (f listedFlag) hasUsualVariable() bool {
+	return slices.Equal(f.Variables, []string{"MIRRORMQ_" + strings.ToUpper(strings.ReplaceAll(f.name, "-", "_"))})
 }
 
 // flagPage is a page that avoids repeating flags.
 type flagPage struct {
 	*reference.Page
-	homes map[string]string // the first heading under which a flag stands, by keyOf
+	first map[flagKey]listedFlag // each flag where it first stands
 }
 
-// addFlags adds a table of flags, and links to those that earlier tables have.
-func (p flagPage) addFlags(heading string, groups []help.FlagGroup) {
-	elsewhere := map[string][]string{}
-	for _, group := range groups {
-		for _, f := range group.Flags {
-			home := cmp.Or(p.homes[keyOf(f)], heading)
-			p.homes[keyOf(f)], elsewhere[home] = home, append(elsewhere[home], "--"+f.Names()[0])
+// addSharedFlags describes each shared flag as most of its commands do.
+func (p flagPage) addSharedFlags(all []listedCommand) {
+	uses, commonest := map[string]int{}, map[string]listedFlag{}
+	textOf := func(f listedFlag) string { return fmt.Sprintf("%q", f.Description) }
+	for _, c := range all {
+		for _, flag := range c.VisibleFlags() {
+			f := describe(flag, "")
+			uses[textOf(f)]++
+			if uses[textOf(f)] > uses[textOf(commonest[f.name])] {
+				commonest[f.name] = f
+			}
 		}
 	}
-	maps.DeleteFunc(elsewhere, func(home string, names []string) bool {
-		return home == heading || (home != sharedHeading && len(names) < linkedFrom)
-	})
 	var rows [][]string
-	for i, group := range groups {
-		titled := i == 0
-		for _, f := range group.Flags {
-			if elsewhere[p.homes[keyOf(f)]] != nil {
-				continue
-			}
-			if !titled {
-				rows, titled = append(rows, []string{"**" + group.Title + "**", "", "", ""}), true
-			}
-			d := help.Describe(f)
-			rows = append(rows, []string{reference.Code(d.Name), reference.Text(d.Usage), reference.Text(d.Default), reference.Code(d.Variables...)})
-		}
+	for _, name := range sharedFlags {
+		f := commonest[name]
+		p.first[f.key()] = f
+		rows = append(rows, []string{reference.Code(f.Name), reference.Text(f.Usage), reference.Text(f.Default), reference.Code(f.Variables...)})
 	}
+	p.Add("## Shared flags")
+	p.Add("A command takes `--%s`, unless its entry says otherwise.", strings.Join(usualFlags, "`, `--"))
 	p.Table([]string{"flag", "meaning", "default", "variable"}, rows)
-	for _, home := range slices.Sorted(maps.Keys(elsewhere)) {
-		lead := "As in "
-		if home == sharedHeading {
-			lead = ""
+}
+
+func (p flagPage) addCommand(c listedCommand) {
+	groups := help.Arrange(c.Command, layouts[c.path])
+	var flags []listedFlag
+	borrowed := map[string][]listedFlag{} // by the command under which they first stand
+	for _, group := range groups {
+		for _, flag := range group.Flags {
+			f := describe(flag, c.path)
+			flags = append(flags, f)
+			if first, isKnown := p.first[f.key()]; isKnown {
+				borrowed[first.command] = append(borrowed[first.command], f)
+			} else {
+				p.first[f.key()] = f
+			}
 		}
-		p.Add("%s%s: %s.", lead, linkTo(home), reference.Code(elsewhere[home]...))
 	}
+	maps.DeleteFunc(borrowed, func(command string, flags []listedFlag) bool { return command != "" && countWords(flags) < linkedFrom })
+
+	arguments, aside, _ := strings.Cut(c.ArgsUsage, "  ")
+	synopsis := strings.TrimSpace(reference.Code(strings.TrimSpace("mirrormq "+c.path+" "+arguments)) + " " + strings.TrimSpace(aside))
+	p.Add("### %s\n\n%s: %s.%s", c.path, synopsis, reference.Text(c.Usage), p.sharedNote(flags, borrowed[""]))
+	exceptions := slices.DeleteFunc(slices.Clone(flags), listedFlag.hasUsualVariable)
+	followsRule := len(exceptions) < len(flags)/2
+	if followsRule {
+		p.Add("Each flag except %s is also a variable. Write its name in capitals, with `_` for `-`, after `MIRRORMQ_`: "+
+			"`--log-level` is `MIRRORMQ_LOG_LEVEL`.", p.names(exceptions))
+	}
+	for i, group := range groups {
+		var items []string
+		for _, flag := range group.Flags {
+			f := describe(flag, c.path)
+			if borrowed[p.first[f.key()].command] == nil {
+				items = append(items, f.item(!followsRule || !f.hasUsualVariable()))
+			}
+		}
+		if items == nil {
+			continue
+		}
+		if i > 0 {
+			p.Add("**%s**", group.Title)
+		}
+		p.Add("%s", strings.Join(items, "\n"))
+	}
+	for _, command := range slices.Sorted(maps.Keys(borrowed)) {
+		if command != "" {
+			p.Add("As in %s: %s.", linkTo(command), p.names(borrowed[command]))
+		}
+	}
+}
+
+func countWords(flags []listedFlag) (words int) {
+	for _, f := range flags {
+		words += len(strings.Fields(f.Name + " " + f.Usage))
+	}
+	return words
+}
+
+// item returns the flag's line in a list.
+func (f listedFlag) item(withVariables bool) string {
+	item := fmt.Sprintf("- %s: %s", reference.Code(f.Name), reference.Text(f.Usage))
+	if f.Default != "" {
+		item += " (default: " + reference.Text(f.Default) + ")"
+	}
+	if withVariables && f.Variables != nil {
+		item += " (variable: " + reference.Code(f.Variables...) + ")"
+	}
+	return item
+}
+
+// sharedNote says how a command's shared flags differ from the usual ones, if they do.
+func (p flagPage) sharedNote(all, shared []listedFlag) string {
+	lacks := func(name string) bool {
+		return !slices.ContainsFunc(all, func(f listedFlag) bool { return f.name == name })
+	}
+	if slices.ContainsFunc(usualFlags, lacks) {
+		if shared == nil {
+			return " No shared flags."
+		}
+		return " Shared flags: only " + p.names(shared) + "."
+	}
+	var further []listedFlag
+	note := ""
+	for _, f := range shared {
+		if !slices.Contains(usualFlags, f.name) {
+			further = append(further, f)
+		} else if f.Default != p.first[f.key()].Default {
+			note += fmt.Sprintf(" `--%s` defaults to %s.", f.name, reference.Text(f.Default))
+		}
+	}
+	if further == nil {
+		return note
+	}
+	return " It also takes " + p.names(further) + "." + note
+}
+
+// names lists flags that stand elsewhere. Those with another default than there follow, together by that default.
+func (p flagPage) names(flags []listedFlag) string {
+	byDefault := map[string][]string{}
+	for _, f := range flags {
+		other := ""
+		if f.Default != p.first[f.key()].Default {
+			other = reference.Text(cmp.Or(f.Default, "none"))
+		}
+		byDefault[other] = append(byDefault[other], "--"+f.name)
+	}
+	var parts []string
+	for _, other := range slices.Sorted(maps.Keys(byDefault)) {
+		part := reference.Code(byDefault[other]...)
+		switch {
+		case other == "":
+		case len(byDefault[other]) == 1:
+			part += " (default: " + other + ")"
+		default:
+			part += " (default of each: " + other + ")"
+		}
+		parts = append(parts, part)
+	}
+	return strings.Join(parts, "; ")
 }

@@ -41,6 +41,9 @@ messages. The signals also stop any dead broker that you have restarted by hand.
 Each line of output begins with the broker's name. Brokers print only warnings and
 errors, unless you pass --log-level after --. A flag there replaces the cluster's own.
 
+STOMP, MQTT and the stream protocol get free ports if their usual ones are taken, or
+if you set the ports for AMQP, HTTP or the backbone.
+
 Use this command for experiments and tests: if the machine fails, all brokers fail.
 
 Examples:

@@ -32,7 +32,7 @@ func protocolPortFlags() (flags []cli.Flag) {
 	for _, p := range clusterProtocols {
 		flags = append(flags, &cli.IntFlag{
 			Name: portFlagOf(p), Value: p.Local.Port, Usage: "first `PORT` for " + p.Local.Title + "; 0 picks free ports",
-			DefaultText: fmt.Sprintf("%d, or free ports if it is taken, or if the ports for AMQP, HTTP or the backbone are set", p.Local.Port),
+			DefaultText: fmt.Sprintf("%d, or free ports", p.Local.Port),
 		})
 	}
 	return flags

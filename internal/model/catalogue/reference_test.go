@@ -3,6 +3,7 @@ package catalogue
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,16 +11,17 @@ import (
 )
 
 func TestTheReferenceIsCurrent(t *testing.T) {
-	const noEffect = "Settings without effect"
 	sections := map[string][][]string{}
+	var ignored [][]string
 	for _, a := range All() {
 		title := map[string]string{"queue": "Queues", "exchange": "Exchanges", "queue exchange": "Queues and exchanges"}[strings.Join(a.Of, " ")]
-		if a.Ignored {
-			title = noEffect
-		}
 		key, flag := reference.Code(a.PolicyKey), ""
 		if a.OperatorPolicy {
 			key += " †"
+		}
+		if a.Ignored {
+			ignored = appendIgnored(ignored, reference.Code(a.Name), key, reference.Text(a.Help))
+			continue
 		}
 		if a.Flag != "" {
 			flag = reference.Code("--" + a.Flag)
@@ -34,14 +36,27 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 	page.Add("A client gives an argument when it declares a queue or an exchange. A [policy](../messaging/queues.md#policies) sets a key " +
 		"for all that match its pattern, and an operator policy may set the keys with a †. " +
 		"The flags belong to the [commands](commands.md) that declare and that set policies.")
-	for _, title := range []string{"Queues", "Queues and exchanges", "Exchanges", noEffect} {
+	for _, title := range []string{"Queues", "Queues and exchanges", "Exchanges"} {
 		page.Add("## %s", title)
-		if title == noEffect {
-			page.Add("MirrorMQ accepts these settings, so that programs and definitions for RabbitMQ keep working.")
-		}
 		page.Table([]string{"argument", "policy key", "flag", "values", "types", "meaning"}, sections[title])
 	}
+	page.Add("## Settings without effect")
+	page.Add("MirrorMQ accepts these settings, so that programs and definitions for RabbitMQ keep working. " +
+		"`GET /api/arguments` lists their values, and the types that take them.")
+	page.Table([]string{"arguments", "policy keys", "reason"}, ignored)
 	page.Check(t, "../../../docs/reference/arguments.md")
+}
+
+// appendIgnored adds a setting without effect to the rows. Settings with the same reason share a row.
+func appendIgnored(rows [][]string, argument, key, reason string) [][]string {
+	at := slices.IndexFunc(rows, func(row []string) bool { return row[2] == reason })
+	if at < 0 {
+		return append(rows, []string{argument, key, reason})
+	}
+	for column, name := range []string{argument, key} {
+		rows[at][column] = strings.Trim(rows[at][column]+", "+name, ", ")
+	}
+	return rows
 }
 
 // valuesOf describes the values that a setting takes.

@@ -1,6 +1,7 @@
 package rabbitkeys
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,17 +40,25 @@ func TestAKeyOutsideTheSchemaGetsTheClosestRow(t *testing.T) {
 func TestTheReferenceIsCurrent(t *testing.T) {
 	tables, counts := map[Verdict][][]string{}, map[Verdict]int{}
 	for _, row := range Rows() {
-		if len(row.Keys) > 0 {
-			tables[row.Verdict] = append(tables[row.Verdict], cellsOf(row))
-			counts[row.Verdict] += len(row.Keys)
+		if len(row.Keys) == 0 {
+			continue
+		}
+		counts[row.Verdict] += len(row.Keys)
+		cells, table := cellsOf(row), tables[row.Verdict]
+		at := slices.IndexFunc(table, func(other []string) bool { return slices.Equal(other[1:], cells[1:]) })
+		if at < 0 {
+			tables[row.Verdict] = append(table, cells)
+		} else {
+			table[at][0] += ", " + cells[0]
 		}
 	}
 	page := reference.New("Keys of rabbitmq.conf", "`internal/model/rabbitkeys`")
-	page.Add("This page lists every key of RabbitMQ 3.13 to 4.3 and of their plugins: %d [are missing](#missing-keys), "+
+	page.Add("This page covers every key of RabbitMQ 3.13 to 4.3 and of their plugins: %d [are missing](#missing-keys), "+
 		"%d [have their effect](#keys-that-have-their-effect), and %d [mean nothing here](#keys-that-mean-nothing-here). "+
 		"[Importing](../from-rabbitmq/import.md#configuration) tells how to use your files, and what happens to any other key.",
 		counts[Missing], counts[Applied], counts[Needless])
-	page.Add("A `*` stands for a name or a number. A release follows each key that RabbitMQ %s lacks.", SchemaRelease)
+	page.Add("A `*` stands for a name or a number, and `…` for all of RabbitMQ's keys that begin in that way. "+
+		"A release follows each single key that RabbitMQ %s lacks.", SchemaRelease)
 	page.Add("## Missing keys")
 	page.Add(`The broker warns of these keys. It does not start with a key that is marked "refused", if the key's feature is in use. ` +
 		"A refused key of MQTT keeps only the listeners of MQTT closed.")
@@ -63,14 +72,47 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 	page.Check(t, "../../../docs/reference/rabbitmq-conf.md")
 }
 
+// branchOf returns the shortest beginning of a key that several keys have, all of them in this row. It returns "" if
+// there is none. A key that has its effect has no branch, because users must be able to look it up by its name.
+func branchOf(key Key, row *Row) string {
+	const fewestKeys = 3
+	if row.Verdict == Applied {
+		return ""
+	}
+	branch := ""
+	for word := range strings.SplitSeq(key.Name, ".") {
+		branch += word + "."
+		own, others := 0, 0
+		for _, r := range Rows() {
+			for _, k := range r.Keys {
+				switch {
+				case !strings.HasPrefix(k.Name, branch):
+				case r == row:
+					own++
+				default:
+					others++
+				}
+			}
+		}
+		if own >= fewestKeys && others == 0 && branch != key.Name+"." {
+			return branch
+		}
+	}
+	return ""
+}
+
 func cellsOf(row *Row) []string {
 	var keys []string
 	for _, key := range row.Keys {
 		text := reference.Code(key.Name)
-		if key.Release != "" {
+		if branch := branchOf(key, row); branch != "" {
+			text = reference.Code(branch + "…")
+		} else if key.Release != "" {
 			text += " (" + key.Release + ")"
 		}
-		keys = append(keys, text)
+		if !slices.Contains(keys, text) {
+			keys = append(keys, text)
+		}
 	}
 	security, same := "", ""
 	if row.IsWeakening() {

@@ -51,27 +51,20 @@ func TestTheAlertsAndTheDashboardNameOnlyOurMetrics(t *testing.T) {
 		testsupport.Must(t, err)
 		for _, name := range regexp.MustCompile(`mirrormq_\w+`).FindAllString(string(text), -1) {
 			histogram := strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")
-			if metrics[name] == nil && metrics[histogram] == nil {
+			if !metrics[name] && !metrics[histogram] {
 				t.Errorf("%s names %s, want only metrics that the broker serves", file, name)
 			}
 		}
 	}
 }
 
-// documented returns each metric's type and labels by its name. TestTheReferenceIsCurrent keeps the page true.
-func documented(t *testing.T) map[string][]string {
+// documented returns the names of MirrorMQ's metrics. TestTheReferenceIsCurrent keeps the page true.
+func documented(t *testing.T) map[string]bool {
 	page, err := os.ReadFile("../../../../docs/reference/metrics.md")
 	testsupport.Must(t, err)
-	plain := strings.NewReplacer("`", "", ",", "")
-	metrics := map[string][]string{}
-	for row := range strings.Lines(string(page)) {
-		if !strings.HasPrefix(row, "| `") {
-			continue
-		}
-		cells := strings.Split(plain.Replace(row), "|")
-		for name := range strings.FieldsSeq(cells[1]) {
-			metrics[name] = strings.Fields(cells[2] + cells[3])
-		}
+	metrics := map[string]bool{}
+	for _, match := range regexp.MustCompile("(?m)^\\| `(mirrormq_\\w+)").FindAllStringSubmatch(string(page), -1) {
+		metrics[match[1]] = true
 	}
 	return metrics
 }

@@ -20,30 +20,42 @@ func TestTheReferenceIsCurrent(t *testing.T) {
 		"`go_…` and `process_…` metrics of a Go program. Series with the label `vhost` [may need a login](../operating/monitoring.md#names-in-metrics). "+
 		"Each broker reports its own clients, the queues that it leads and the links that it runs. "+
 		"At most %d queues and %d links get their own series. A queue's counters restart at 0 with each leader.", maxQueueSeries, maxLinkSeries)
+	page.Add("Labels stand in braces. A name that ends in `_total` is a counter, and any other is a gauge, unless its row names a type.")
 	addOwnMetrics(t, page)
 	page.Add("## RabbitMQ's names")
-	page.Add("The port of `--prometheus` serves these metrics. Its `/metrics` combines the series of queues, exchanges, channels, " +
-		"connections and groups into one, without their labels. `/metrics/per-object` keeps them apart, and so does `/metrics` with `--prometheus-per-object`.")
+	page.Add("The port of `--prometheus` serves these metrics. They mean the same as in RabbitMQ, with [a few differences](differences.md#metrics-and-probes), " +
+		"and the line `# HELP` of a scrape explains each. Its `/metrics` combines the series of queues, exchanges, channels, " +
+		"connections and groups into one, without their labels, and leaves out those with a †. " +
+		"`/metrics/per-object` keeps them apart, and so does `/metrics` with `--prometheus-per-object`.")
 	addRabbitMQsMetrics(t, page)
 	page.Check(t, "../../../../docs/reference/metrics.md")
 }
 
-var referenceHeader = []string{"metric", "type", "labels", "meaning", "family"}
-
-func (m *metric) referenceRow(names, labels, families []string) []string {
-	kind := strings.ToLower(m.kind.ToDTO().String())
-	if m.histogram != nil {
-		kind = "histogram"
+// ownRow describes one of MirrorMQ's metrics. It gives the type only if the name doesn't tell it.
+func ownRow(name, kind string, labels []string, help string) []string {
+	usualKind := "gauge"
+	if strings.HasSuffix(name, "_total") {
+		usualKind = "counter"
 	}
-	return []string{reference.Code(names...), kind, reference.Code(labels...), reference.Text(m.help), reference.Code(families...)}
+	if kind != usualKind {
+		help = "A " + kind + ". " + help
+	}
+	if len(labels) > 0 {
+		name += "{" + strings.Join(labels, ",") + "}"
+	}
+	return []string{reference.Code("mirrormq_" + name), reference.Text(help)}
 }
 
 func addOwnMetrics(t *testing.T, page *reference.Page) {
 	rows := map[string][]string{}
 	for _, f := range families() {
 		for _, m := range f.metrics {
+			kind := strings.ToLower(m.kind.ToDTO().String())
+			if m.histogram != nil {
+				kind = "histogram"
+			}
 			if m.own != "" {
-				rows[m.own] = m.referenceRow([]string{"mirrormq_" + m.own}, m.labels, nil)
+				rows[m.own] = ownRow(m.own, kind, m.labels, m.help)
 			}
 		}
 	}
@@ -57,7 +69,7 @@ func addOwnMetrics(t *testing.T, page *reference.Page) {
 			for _, label := range m.GetMetric()[0].GetLabel() {
 				labels = append(labels, label.GetName())
 			}
-			rows[name] = []string{reference.Code(m.GetName()), strings.ToLower(m.GetType().String()), reference.Code(labels...), reference.Text(m.GetHelp()), ""}
+			rows[name] = ownRow(name, strings.ToLower(m.GetType().String()), labels, m.GetHelp())
 		}
 	}
 	// A name's first word selects its section.
@@ -77,7 +89,7 @@ func addOwnMetrics(t *testing.T, page *reference.Page) {
 	}
 	for _, title := range slices.Sorted(maps.Keys(sections)) {
 		page.Add("### %s", title)
-		page.Table(referenceHeader, sections[title])
+		page.Table([]string{"metric", "meaning"}, sections[title])
 	}
 }
 
@@ -101,25 +113,39 @@ func addRabbitMQsMetrics(t *testing.T, page *reference.Page) {
 		maps.Copy(listed, section.prefixes)
 		var rows [][]string
 		for _, f := range families() {
-			for _, m := range f.metrics {
-				var names []string
-				for name := range strings.FieldsSeq(m.rabbitMQ) {
-					names = append(names, section.prefixes[f.scope]+name)
-				}
-				if f.scope == perProtocol {
-					m.labels = append([]string{"protocol"}, m.labels...)
-				}
-				if names != nil && section.prefixes[f.scope] != "" {
-					rows = append(rows, m.referenceRow(names, m.labels, strings.Fields(f.names)))
-				}
+			if prefix := section.prefixes[f.scope]; prefix != "" {
+				rows = appendFamily(rows, f, prefix)
 			}
 		}
 		page.Add("### %s\n\n%s", section.title, section.note)
-		page.Table(referenceHeader, rows)
+		page.Table([]string{"family", "labels", "metrics"}, rows)
 	}
 	for _, f := range families() {
 		if _, found := listed[f.scope]; !found {
 			t.Errorf("want a section for the scope of the metric %s", f.metrics[0].rabbitMQ)
 		}
 	}
+}
+
+// appendFamily adds a family's metrics to the rows. Metrics with the same families and labels share a row.
+func appendFamily(rows [][]string, f family, prefix string) [][]string {
+	for _, m := range f.metrics {
+		if f.scope == perProtocol {
+			m.labels = append([]string{"protocol"}, m.labels...)
+		}
+		families, labels := reference.Code(strings.Fields(f.names)...), reference.Code(m.labels...)
+		for name := range strings.FieldsSeq(m.rabbitMQ) {
+			name = reference.Code(prefix + name)
+			if m.isOnlyPerObject {
+				name += " †"
+			}
+			at := slices.IndexFunc(rows, func(row []string) bool { return row[0] == families && row[1] == labels })
+			if at < 0 {
+				rows = append(rows, []string{families, labels, name})
+			} else {
+				rows[at][2] += ", " + name
+			}
+		}
+	}
+	return rows
 }
