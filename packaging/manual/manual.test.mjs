@@ -91,7 +91,7 @@ for (const width of [1280, 390]) {
     await openSearch(page);
     await ask(page, "ack quorums");
     await shoot(page, `${width}-search`);
-    await page.locator('a.result[href$="#ack-quorums"]').click();
+    await page.locator('a.result[href$="clusters.html#ack-quorums"]').click();
     await page.locator("h2#ack-quorums").waitFor();
     for (const path of ["index", "docs/reference/limits", "docs/reference/loss-cases", "docs/reference/benchmarks"]) {
       await page.goto(`${origin}/${path}.html`);
