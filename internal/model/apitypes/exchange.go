@@ -11,6 +11,8 @@ type Exchange struct {
 	Arguments    map[string]any `json:"arguments"`
 	Policy       *string        `json:"policy,omitempty"`
 	MessageStats ExchangeStats  `json:"message_stats"`
+	// Alternate is the alternate exchange in force, from the argument or a policy. It is a MirrorMQ extension.
+	Alternate string `json:"alternate_exchange,omitempty"`
 	// These counts of this broker's publishes serve only Prometheus.
 	Confirmed, Returned, Dropped uint64 `json:"-"`
 }

@@ -17,3 +17,17 @@ func TestArgumentsAreListedWithTheMostUsedFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestAnArgumentNamesTheQueueTypesThatItsPolicyAppliesTo(t *testing.T) {
+	got := map[any]string{}
+	for _, a := range get[[]object](t, newServer(newFake()), "/api/arguments") {
+		got[a["policy_key"]] = fmt.Sprint(a["policy_types"])
+	}
+	for key, want := range map[string]string{
+		"max-age": "[stream]", "message-deduplication": "[classic quorum]", "federation-upstream": "[classic quorum stream]",
+	} {
+		if got[key] != want {
+			t.Errorf("a policy with %s applies to %s, want %s", key, got[key], want)
+		}
+	}
+}

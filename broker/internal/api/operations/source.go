@@ -287,8 +287,12 @@ func (s *Source) Exchanges() (exchanges []apitypes.Exchange) {
 		for _, v := range state.Vhosts() {
 			for _, x := range state.Exchanges(v.Name) {
 				shown := apitypes.Exchange{Vhost: x.Vhost, Name: x.Name, Type: x.Kind, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Arguments: x.Arguments}
+				shown.Alternate = x.Alternate
 				if applied := state.ExchangePolicies(x.Vhost, x.Name); applied != nil {
 					shown.Policy = apitypes.OrNull(applied.Policy)
+					if x.Alternate == "" && x.Name != topology.EventExchange {
+						shown.Alternate, _ = applied.Definition["alternate-exchange"].(string)
+					}
 				}
 				exchanges = append(exchanges, shown)
 			}
