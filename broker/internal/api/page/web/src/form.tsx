@@ -98,6 +98,7 @@ export function Form({
   submit,
   action,
   danger,
+  disabled,
   close,
   done,
   children,
@@ -105,6 +106,7 @@ export function Form({
   submit: string;
   action: () => Promise<void>;
   danger?: boolean;
+  disabled?: boolean;
   close: () => void;
   done?: string; // the notification shown on success
   children?: ComponentChildren;
@@ -133,7 +135,7 @@ export function Form({
       <Failed why={failure} />
       <footer>
         <Button onClick={close}>Cancel</Button>
-        <button type="submit" class={danger ? "danger" : "main"} disabled={busy}>
+        <button type="submit" class={danger ? "danger" : "main"} disabled={busy || disabled}>
           {submit}
         </button>
       </footer>

@@ -39,6 +39,7 @@ export const isTable = (v: unknown): v is Record<string, unknown> =>
 
 /** tables lists the fields of the API that hold AMQP tables. */
 const tables = ["arguments", "definition", "effective_policy_definition", "headers", "properties"];
+tables.push("overrides", "settings_in_force");
 for (const end of ["src-queue", "src-consumer", "dest-queue"]) tables.push(`${end}-args`);
 
 /** parse is JSON.parse, except that numbers in AMQP tables become Exact if they are large, or written like 1.50. */

@@ -35,6 +35,7 @@ export type Attention =
   | "reader_behind"
   | "broken_dead_letter_exchange"
   | "not_mirrored"
+  | "paused"
   | "waits_for_room"
   | "near_limit"
   | "unroutable"
@@ -137,6 +138,10 @@ export interface Queue {
   operator_policy: string | null;
   effective_policy_definition: Table;
   overflow_by_policy?: boolean;
+  overrides?: Table;
+  settings_in_force?: Record<string, { value: unknown; from: string }>; // not in lists
+  paused?: boolean;
+  in_memory?: boolean;
   leader?: string;
   members?: string[];
   group: number;
@@ -233,6 +238,7 @@ export interface Exchange {
   internal: boolean;
   arguments: Table;
   policy: string | null;
+  alternate_exchange?: string;
   message_stats?: { publish_in_details?: Details; publish_out_details?: Details };
 }
 

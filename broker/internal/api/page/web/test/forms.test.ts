@@ -181,13 +181,14 @@ test("a policy asks before it removes messages, and its queue marks the overrule
   await openForm("policies", "New policy");
   await field("Name pattern").fill("^long");
   for (const limit of [3, 2]) {
-    await field("Maximum length").fill(`${limit}`); // The consent to the first limit doesn't cover the second.
+    await field("Maximum length").fill(`${limit}`);
     await button("Create the policy").click();
-    await page.getByText(`This limit removes ${5 - limit} messages at once: ${5 - limit} from “long”.`).waitFor();
-    await page.getByRole("checkbox", { name: "Remove the messages over the limit" }).check();
+    const question = page.getByRole("dialog", { name: "Go on with this change?" });
+    await question.getByText(`The length limit deletes ${5 - limit} of the 5 messages of queue “long”`).waitFor();
+    await assert.rejects(api("GET", "policies/forms/long"), /404/);
+    await question.getByRole("button", { name: limit === 3 ? "Cancel" : "Go on" }).click();
+    await question.waitFor({ state: "detached" });
   }
-  await assert.rejects(api("GET", "policies/forms/long"), /404/);
-  await button("Create the policy").click();
   await closed();
   await until("the queue is within its limit", holds(2));
   await page.goto(`${url}/#/queues/forms/long`);

@@ -85,7 +85,7 @@ test("delayed messages are shown, cancelled, counted by a purge, and need no att
   await page.getByText("Cancelled 1 message.").waitFor();
   await closed(page);
   await page.getByRole("button", { name: "Purge" }).click();
-  await page.getByText("0 ready messages and 1 delayed message will be deleted").waitFor();
+  await page.getByText("The queue “postponed” loses its 1 message.").waitFor();
   await page.getByRole("button", { name: "Remove 1 message" }).click();
   await closed(page);
   assert.equal(await count("postponed"), 0);
@@ -363,7 +363,7 @@ test("purging and deleting several queues warns of lost messages", options, asyn
   await page.getByText("2 queues of").waitFor();
   await page.getByRole("checkbox", { name: "Select all on this page" }).check();
   await page.getByRole("button", { name: "Purge", exact: true }).click();
-  await page.getByRole("dialog").getByText("4 ready messages will be deleted permanently").waitFor();
+  await page.getByRole("dialog").getByText("In all, this removes 4 messages.").waitFor();
   await page.keyboard.press("Escape");
   await closed(page);
   assert.equal(await count("old.1"), 2);

@@ -5,7 +5,7 @@ import { parse, stringify } from "../src/json";
 import { nearest, type Setting } from "../src/settings/catalogue";
 import { blank, entriesOf, read, tableOf } from "../src/settings/entry";
 import { overruled } from "../src/settings/overruled";
-import { amountOf, amountText } from "../src/settings/units";
+import { ageOf, amountOf, amountText } from "../src/settings/units";
 import type { Table } from "../src/types";
 
 const setting = (name: string, kind: Setting["kind"], more = {}): Setting => ({
@@ -98,4 +98,15 @@ test("the broker tells whose overflow wins", () => {
   const q = { arguments: { "x-overflow": "drop-head" }, effective_policy_definition: { overflow: "reject-publish" } };
   assert.equal(overruled(q, "x-overflow"), false);
   assert.equal(overruled({ ...q, overflow_by_policy: true }, "x-overflow"), true);
+});
+
+test("an override overrules an argument and a policy, unless they have its value", () => {
+  const q = { arguments: { "x-limit": 5 }, effective_policy_definition: { limit: 9 }, overrides: { limit: 9 } };
+  assert.deepEqual([overruled(q, "x-limit"), overruled(q, "limit")], [true, false]);
+});
+
+test("a stream's maximum age takes any time of whole seconds", () => {
+  const ages = { "7d": "7D", "7 days": "7D", "7D": "7D", "1M": "1M", "1m": "1m", "1h30m": "90m", "2Y": "2Y" };
+  for (const [text, age] of Object.entries(ages)) assert.equal(ageOf(text), age, text);
+  for (const text of ["7", "0s", "-1d", "1500ms", "1 M", "soon"]) assert.throws(() => ageOf(text), Error, text);
 });

@@ -81,6 +81,8 @@ const early: Record<string, [route: string, ...steps: Step[]]> = {
   definitions: ["definitions"],
   "queues-new": ["queues", click("New queue"), fill("Message TTL", "soon"), add("Add an argument", "x-expire", "1h")],
   "queues-purge": ["queues", click("Purge audit")],
+  "queue-overrides": [queue("audit"), click("Override…")],
+  "queue-question": [queue("audit"), click("Override…"), fill("Maximum length", "1"), click("Save the overrides")],
   "queue-bind": [queue("archive"), click("New binding"), fill("From exchange", "documents")],
   "queue-delete-message": [
     `${queue("audit")}?look=true`,

@@ -21,6 +21,8 @@ export interface Setting {
 export interface Argument extends Setting {
   policy_key: string;
   operator_policy: boolean;
+  policy_types: string[]; // a policy with the key skips the queues of other types
+  override: boolean; // an operator may give it to one running queue
   of: string[];
 }
 
@@ -55,9 +57,14 @@ export const argumentsOf = (catalogue: Argument[], of: "queue" | "exchange", typ
     .filter((a) => a.name && a.of.includes(of))
     .map((a) => (!type || takes(type, a) ? a : { ...a, caution: `Only ${a.types?.join(" and ")} ${of}s take this.` }));
 
-/** policyKeys returns the settings of policies, under their keys. */
+/** policyKeys returns the settings of policies and overrides, under their keys. These meet queues that hold messages. */
 export const policyKeys = (catalogue: Argument[]): Argument[] =>
-  catalogue.filter((a) => a.policy_key).map((a) => ({ ...a, name: a.policy_key }));
+  catalogue
+    .filter((a) => a.policy_key)
+    .map((a) => {
+      const spares = a.policy_key === "message-ttl" ? " Messages that already wait are spared." : "";
+      return { ...a, name: a.policy_key, help: a.help + spares };
+    });
 
 /** needs maps a queue's argument to another one, without which it is refused or has no effect. */
 export const needs = new Map([

@@ -2,7 +2,7 @@
 import { type Exact, isTable, numberOf } from "../json";
 import type { Table } from "../types";
 import type { Setting } from "./catalogue";
-import { amountOf, amountText, isMeasure } from "./units";
+import { ageOf, amountOf, amountText, isMeasure } from "./units";
 
 export type Type = "text" | "number" | "boolean" | "list" | "table" | "void";
 
@@ -51,6 +51,7 @@ function checkWidth(n: bigint): void {
 }
 
 function knownValue(text: string, s: Setting): unknown {
+  if (s.name.endsWith("max-age")) return ageOf(text);
   if (isMeasure(s.kind)) {
     const n = amountOf(text, s.kind);
     const least = BigInt(s.min ?? 0);

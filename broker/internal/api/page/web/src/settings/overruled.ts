@@ -1,13 +1,17 @@
-// The rule between a queue's arguments and its policies.
+// The rule between a queue's arguments, its policies and its overrides.
 import type { Queue } from "../types";
 
-export type Ruled = Pick<Queue, "arguments" | "effective_policy_definition" | "overflow_by_policy"> & { type?: string };
+export type Ruled = Pick<Queue, "arguments" | "effective_policy_definition" | "overflow_by_policy" | "overrides"> & {
+  type?: string;
+};
 
-/** overruled reports whether an argument, or a policy's key, loses against a different value from the other source. */
+/** overruled reports whether an argument, or a policy's key, loses against a different value from another source. */
 export function overruled(q: Ruled, name: string): boolean {
   const key = name.replace(/^x-/, "");
   const own = q.arguments?.[`x-${key}`] ?? null;
   const set = q.effective_policy_definition?.[key] ?? null;
+  const override = q.overrides?.[key];
+  if (override !== undefined) return String(override) !== String(name === key ? set : own);
   if (own === null || set === null || String(own) === String(set)) return false;
   if (q.type === "stream" || key === "ack-quorum") return name !== key; // A policy always wins.
   // The smaller number wins, and a negative one means no limit. Of other values, the argument mostly wins.

@@ -57,3 +57,12 @@ export function amountText(n: bigint, measure: Measure): string {
   const unit = units[measure].find(([, factor]) => n % BigInt(factor) === 0n && (n !== 0n || factor === 1));
   return unit ? `${n / BigInt(unit[1])} ${unit[0]}`.trim() : "";
 }
+
+/** ageOf returns a stream's maximum age as the broker spells it, such as 7D. It takes any time of whole seconds. */
+export function ageOf(text: string): string {
+  if (/^[1-9]\d*[YMDhms]$/.test(text.trim())) return text.trim();
+  if (/\d\s*M\b/.test(text)) throw new Error("Write months as 1M, and minutes as 1m.");
+  const n = amountOf(text, "milliseconds");
+  if (n <= 0n || n % 1000n !== 0n) throw new Error("Enter whole seconds or more, such as 30s, 12h or 7d.");
+  return amountText(n, "milliseconds").replace(" d", "D").replace(" min", "m").replace(" ", "");
+}

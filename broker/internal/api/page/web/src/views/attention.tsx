@@ -23,6 +23,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   reader_behind: ["reader behind", "bad", "Retention is about to overtake a reader, or has done so"],
   broken_dead_letter_exchange: ["broken dead-lettering", "bad", "Its dead letters can reach no queue"],
   not_mirrored: ["not mirrored", "bad", "It has yet to move out of one broker's memory"],
+  paused: ["paused", "warn", "An operator has paused its deliveries"],
   near_limit: ["near its limit", "bad", "At least 90 % of its maximum length, or of its bytes, are used"],
   unroutable: ["unroutable", "bad", "Published messages reach no queue"],
   stuck_consumers: ["stuck consumer", "bad", "A consumer holds messages, and acknowledges none"],

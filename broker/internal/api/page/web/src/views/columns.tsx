@@ -28,7 +28,7 @@ const shortNames: Record<string, string> = {
   "delivery-limit": "delivery limit",
 };
 
-/** featuresOf returns a badge and its explanation for each setting of a queue, declared or set by a policy. */
+/** featuresOf returns a badge and its explanation for each setting of a queue, wherever it comes from. */
 export function featuresOf(
   q: Ruled & Pick<Queue, "durable" | "exclusive" | "auto_delete">,
 ): [text: string, detail: string][] {
@@ -48,6 +48,8 @@ export function featuresOf(
   for (const [key, v] of Object.entries(q.effective_policy_definition ?? {})) {
     if (v !== false) add(key, `${key}: ${value(v)} (by policy)${mark(key)}`);
   }
+  for (const [key, v] of Object.entries(q.overrides ?? {}))
+    add(key, `${key}: ${v === false ? "off" : value(v)} (override)`);
   return [...found].map(([text, details]) => [text, details.join("\n")]);
 }
 
@@ -91,7 +93,7 @@ const columns: QueueColumn[] = [
   },
   {
     title: "Features",
-    fields: "durable,exclusive,auto_delete,arguments,effective_policy_definition,overflow_by_policy",
+    fields: "durable,exclusive,auto_delete,arguments,effective_policy_definition,overflow_by_policy,overrides",
     optional: true,
     cell: (q) =>
       q.durable !== undefined && ( // The fields are missing until the first response after the user's choice.

@@ -2,16 +2,13 @@ import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
 import { Choice, Failed, Field, useAction } from "../form";
-import { size } from "../format";
 import { usePoll } from "../poll";
 import type { Vhost } from "../types";
 import { Loaded, Section } from "../ui";
+import { Import } from "./import";
 
 /** Definitions exports and imports the definitions of the cluster or of one virtual host: everything except messages. */
 export function Definitions() {
-  const [file, choose] = useState<File>();
-  const [done, setDone] = useState("");
-  const { busy, failure, run } = useAction();
   const [vhost, setVhost] = useState("");
   const { data = [] } = usePoll<Vhost[]>("vhosts?columns=name", 60_000);
   const path = vhost ? at`definitions/${vhost}` : "definitions";
@@ -41,37 +38,7 @@ export function Definitions() {
             </a>
           </p>
         </Section>
-        <Section title="Import">
-          <p>A file from here or from RabbitMQ. It is imported completely or not at all. Nothing is deleted.</p>
-          <form
-            onSubmit={(e) => {
-              e.preventDefault();
-              run(async () => {
-                if (!file) throw new Error("Choose a file first.");
-                await call("POST", path, await file.text());
-                setDone(`All of ${file.name} is there.`);
-              });
-            }}
-          >
-            <input
-              type="file"
-              aria-label="File with definitions"
-              accept=".json,application/json"
-              onChange={(e) => {
-                choose(e.currentTarget.files?.[0]);
-                setDone("");
-              }}
-            />
-            <footer>
-              <span class="muted">{file && size(file.size)}</span>
-              <button type="submit" class="main" disabled={busy || !file}>
-                Import
-              </button>
-            </footer>
-            <Failed why={failure} />
-            {done && !failure && <p role="status">{done}</p>}
-          </form>
-        </Section>
+        <Import path={path} />
       </div>
     </>
   );

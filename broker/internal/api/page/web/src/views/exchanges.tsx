@@ -2,8 +2,8 @@ import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
 import { LiveCharts } from "../chart";
+import { Confirm } from "../consent";
 import { Button } from "../controls";
-import { Dialog, Form } from "../form";
 import { exchangeName, plural, rate } from "../format";
 import { usePoll } from "../poll";
 import { link, type Route } from "../route";
@@ -83,6 +83,19 @@ export function Exchanges({ route: { query } }: { route: Route }) {
   );
 }
 
+function Alternate({ vhost, name }: { vhost: string; name: string }) {
+  const missing = usePoll<ExchangeInfo>(at`exchanges/${vhost}/${name}`, 30_000).failure?.status === 404;
+  return (
+    <p>
+      Messages that match no binding go to the alternate exchange{" "}
+      <a class="in-text" href={link(["exchanges", vhost, name])}>
+        {name}
+      </a>
+      .{missing && <span class="caution"> It does not exist, so they are dropped or returned.</span>}
+    </p>
+  );
+}
+
 export function Exchange({ route: { path } }: { route: Route }) {
   const [, vhost = "/", at_ = "amq.default"] = path;
   const { rights } = useApp();
@@ -142,6 +155,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
                         />
                       )}
                     </Loaded>
+                    {x.alternate_exchange && <Alternate vhost={vhost} name={x.alternate_exchange} />}
                   </Section>
                   <Section title="Test the routing">
                     <WhereTo exchange={x} />
@@ -170,23 +184,22 @@ export function Exchange({ route: { path } }: { route: Route }) {
               {dialog === "publish" && <Publish vhost={vhost} exchange={x.name} close={() => open(undefined)} />}
               {dialog === "bind" && <Bind exchange={x} close={() => open(undefined)} done={again} />}
               {dialog === "delete" && (
-                <Dialog title={`Delete exchange “${x.name}”?`} close={() => open(undefined)}>
-                  <Form
-                    submit="Delete the exchange"
-                    danger
-                    close={() => open(undefined)}
-                    done={`Deleted exchange “${x.name}”.`}
-                    action={async () => {
-                      await call("DELETE", at`exchanges/${vhost}/${x.name}`);
-                      location.hash = link(["exchanges"]);
-                    }}
-                  >
-                    <p>
-                      {plural((out.data?.length ?? 0) + (into.data?.length ?? 0), "binding")} will be deleted too.
-                      Publishing to it will fail.
-                    </p>
-                  </Form>
-                </Dialog>
+                <Confirm
+                  title={`Delete exchange “${x.name}”?`}
+                  changes={[["DELETE", at`exchanges/${vhost}/${x.name}`]]}
+                  submit="Delete the exchange"
+                  close={() => open(undefined)}
+                  done={`Deleted exchange “${x.name}”.`}
+                  action={async () => {
+                    await call("DELETE", at`exchanges/${vhost}/${x.name}`);
+                    location.hash = link(["exchanges"]);
+                  }}
+                >
+                  <p>
+                    {plural((out.data?.length ?? 0) + (into.data?.length ?? 0), "binding")} will be deleted too.
+                    Publishing to it will fail.
+                  </p>
+                </Confirm>
               )}
             </>
           );

@@ -1,8 +1,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { call } from "../api";
+import { Confirm } from "../consent";
 import { Button, Search } from "../controls";
-import { Dialog, Form } from "../form";
 import type { Poll } from "../poll";
 import { type Column, Table } from "../table";
 import { Gone, Loaded, Section } from "../ui";
@@ -65,24 +65,28 @@ export interface Scope {
 export const within = (scope: Scope, of: Scope): boolean =>
   (scope.vhost ?? of.vhost) === of.vhost && (scope.name ?? of.name) === of.name;
 
-export type Removal = { title: string; text: string; path: string };
+export interface Removal {
+  title: string;
+  text: string;
+  path: string;
+  dryRun?: boolean; // the broker has a dry run for this deletion
+}
 
 export function Remove({ removal: r, close, done }: { removal: Removal; close: () => void; done: () => void }) {
   return (
-    <Dialog title={r.title} close={close}>
-      <Form
-        submit="Delete"
-        danger
-        close={close}
-        done="Deleted."
-        action={async () => {
-          await call("DELETE", r.path);
-          done();
-        }}
-      >
-        <p>{r.text}</p>
-      </Form>
-    </Dialog>
+    <Confirm
+      title={r.title}
+      submit="Delete"
+      changes={r.dryRun ? [["DELETE", r.path]] : []}
+      close={close}
+      done="Deleted."
+      action={async () => {
+        await call("DELETE", r.path);
+        done();
+      }}
+    >
+      <p>{r.text}</p>
+    </Confirm>
   );
 }
 

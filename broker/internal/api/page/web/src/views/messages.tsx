@@ -219,7 +219,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
       {moving && (
         <MoveDialog
           queue={queue}
-          ids={[...selected]}
+          selection={{ ids: [...selected], tag: found?.tag }}
           dead={
             !found || found.messages.length === 0 || found.messages.some((m) => deathOf(m.properties.headers) !== "")
           }

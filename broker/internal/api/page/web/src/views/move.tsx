@@ -1,5 +1,6 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { call, Failure } from "../api";
+import { useConsent } from "../consent";
 import { Button } from "../controls";
 import { Choice, Dialog, Failed, Field, useAction } from "../form";
 import { count, plural } from "../format";
@@ -9,6 +10,7 @@ import { leftBehind, movePath } from "./moves";
 interface Wanted {
   to: string;
   ids?: string[];
+  queue_tag?: string; // keeps the ids from meaning other messages
   match?: string;
 }
 
@@ -21,6 +23,8 @@ const newName = (): string =>
 /** useMove starts a move and follows it for as long as the component is mounted. */
 function useMove(queue: Queue) {
   const [progress, setProgress] = useState<Move>();
+  const [selected, setSelected] = useState(0); // the number of ids that the move was started with
+  const [consent, question] = useConsent();
   const [waiting, wait] = useState("");
   const [detached, detach] = useState(false); // the cluster runs the move, so the page may leave
   const control = useRef({ stop: false, gone: false }).current;
@@ -66,33 +70,37 @@ function useMove(queue: Queue) {
     detach(false);
     setProgress(undefined);
     const path = movePath({ vhost: queue.vhost, name: newName() });
-    await follow(await patiently<Move>("PUT", path, { ...wanted, queue: queue.name }));
+    const body = { ...wanted, queue: queue.name };
+    await consent("PUT", path, body);
+    setSelected(wanted.ids?.length ?? 0);
+    await follow(await patiently<Move>("PUT", path, body));
   };
   const stop = () => {
     control.stop = true;
   };
-  return { progress, waiting, detached, start, stop };
+  return { progress, selected, waiting, detached, question, start, stop };
 }
 
 /** MoveDialog moves messages to other queues. */
 export function MoveDialog({
   queue,
-  ids,
+  selection,
   match,
   dead,
   close,
 }: {
   queue: Queue;
-  ids: string[];
+  selection: { ids: string[]; tag?: string }; // the tag comes from the listing of the ids
   match: string;
   dead: boolean; // the queue is known to hold dead letters
   close: () => void;
 }) {
+  const [{ ids, tag }] = useState(selection); // A new listing must not change it: no ids would mean all messages.
   const [which, setWhich] = useState(ids.length > 0 ? "selected" : match ? "match" : "all");
   const [where, setWhere] = useState(dead ? "back" : "queue");
   const [to, setTo] = useState("");
   const { busy, failure, run } = useAction();
-  const { progress: done, waiting, detached, start, stop } = useMove(queue);
+  const { progress: done, selected, waiting, detached, question, start, stop } = useMove(queue);
   const finished = done?.state === "finished";
   return (
     <Dialog title="Move messages to another queue" close={close} busy={busy && !detached}>
@@ -103,7 +111,7 @@ export function MoveDialog({
           run(() =>
             start({
               to: where === "back" ? "" : to,
-              ids: which === "selected" ? ids : undefined,
+              ...(which === "selected" && { ids, queue_tag: tag }),
               match: which === "match" ? match : undefined,
             }),
           );
@@ -132,20 +140,21 @@ export function MoveDialog({
         />
         {where === "queue" && <Field label="Queue" value={to} set={setTo} required />}
         <p class="muted">
-          No message is lost or duplicated, even after a failure. Messages stay here if their target queue is missing or
-          full.
+          Messages stay here if their target queue is missing or full. A broker's failure loses and duplicates none.
         </p>
         {done && (
           <p role="status">
             <b>
-              {which === "selected" && finished && done.moved < ids.length
-                ? `${count(done.moved)} of ${plural(ids.length, "message")}`
+              {finished && done.moved < selected
+                ? `${count(done.moved)} of ${plural(selected, "message")}`
                 : plural(done.moved, "message")}{" "}
               moved{done.to && ` to ${done.to}`}.
             </b>
             {leftBehind(done)}
             {finished && done.refused > 0 && " Consume from the full queue or raise its limit, and move them again."}
-            {finished && done.refused + done.without_queue === 0 && " That was all."}
+            {finished &&
+              done.refused + done.without_queue === 0 &&
+              (done.moved < selected ? " The rest is with consumers, or has left the queue." : " That was all.")}
             {done.state === "stopped" && " Stopped: the remaining messages were not moved."}
             {detached && done.state === "running" && " The move goes on if you close this dialog or the tab."}
           </p>
@@ -167,6 +176,7 @@ export function MoveDialog({
           )}
         </footer>
       </form>
+      {question}
     </Dialog>
   );
 }

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
+import { Confirm } from "../consent";
 import { Button, Search } from "../controls";
-import { Dialog, Form } from "../form";
 import { count, exchangeName, plural, value } from "../format";
 import { link } from "../route";
 import type { Binding, Exchange } from "../types";
@@ -73,7 +73,9 @@ export function Picture({
   const [asked, ask] = useState<Binding>();
   if (out.length === 0 && into.length === 0) {
     return (
-      <Empty title="Nothing is bound to this exchange.">Published messages go nowhere until a queue is bound.</Empty>
+      <Empty title="Nothing is bound to this exchange.">
+        {!x.alternate_exchange && "Published messages go nowhere until a queue is bound."}
+      </Empty>
     );
   }
   const lines = (bindings: Binding[], side: Side) => (bindings.length > few ? 1 : ends(bindings, side).length);
@@ -191,24 +193,24 @@ export function Unbind({
   close: () => void;
   done: () => void;
 }) {
+  const kind = b.destination_type === "queue" ? "q" : "e";
+  const key = b.properties_key.replaceAll(".", "%2E"); // A browser would resolve the keys “.” and “..”.
+  const path = at`bindings/${b.vhost}/e/${b.source}/${kind}/${b.destination}/${key}`;
   return (
-    <Dialog title={`Unbind “${b.destination}”?`} close={close}>
-      <Form
-        submit="Unbind"
-        danger
-        close={close}
-        done={`Unbound “${b.destination}”.`}
-        action={async () => {
-          const kind = b.destination_type === "queue" ? "q" : "e";
-          const key = b.properties_key.replaceAll(".", "%2E"); // A browser would resolve the keys “.” and “..”.
-          await call("DELETE", at`bindings/${b.vhost}/e/${b.source}/${kind}/${b.destination}/${key}`);
-          done();
-        }}
-      >
-        <p>
-          It gets no more messages from “{b.source}” with <code>{text}</code>.
-        </p>
-      </Form>
-    </Dialog>
+    <Confirm
+      title={`Unbind “${b.destination}”?`}
+      submit="Unbind"
+      changes={[["DELETE", path]]}
+      close={close}
+      done={`Unbound “${b.destination}”.`}
+      action={async () => {
+        await call("DELETE", path);
+        done();
+      }}
+    >
+      <p>
+        It gets no more messages from “{b.source}” with <code>{text}</code>.
+      </p>
+    </Confirm>
   );
 }

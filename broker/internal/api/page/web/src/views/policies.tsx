@@ -46,8 +46,9 @@ export function Policies(scope: Scope) {
             remove={() =>
               remove({
                 title: `Delete policy “${p.name}”?`,
-                text: "Its settings stop applying to queues and exchanges immediately.",
+                text: "Its settings stop applying to queues and exchanges immediately. Another policy may then apply.",
                 path: `${kind}/${at`${p.vhost}/${p.name}`}`,
+                dryRun: true,
               })
             }
           />

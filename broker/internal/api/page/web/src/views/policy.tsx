@@ -1,11 +1,10 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
-import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
-import { stringify } from "../json";
-import { policyKeys, type Setting, takes, useCatalogue } from "../settings/catalogue";
+import { useConsent } from "../consent";
+import { Choice, Dialog, Field, Form, useVhost } from "../form";
+import { type Argument, policyKeys, useCatalogue } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
 import type { Policy } from "../types";
-import { lossesOf } from "./losses";
 import { Matches } from "./matches";
 
 export type Edited = { policy: Partial<Policy>; kind: "policies" | "operator-policies" };
@@ -15,16 +14,13 @@ const queueTypes = ["classic", "quorum", "stream"];
 /** targetOf returns the value of apply-to for one type of queue. */
 const targetOf = (type: string) => (type === "stream" ? "streams" : `${type}_queues`);
 
-/** narrows reports whether a setting limits its whole policy to some queue types. Some do so only as arguments. */
-const narrows = (s: Setting) => !!s.types?.length && !/^(ha-sync-batch|queue-version|stream-filter)/.test(s.name);
-
 /** useKeys returns the settings that such a policy can have. */
-function useKeys(operator: boolean, to: string): Setting[] {
+function useKeys(operator: boolean, to: string): Argument[] {
   const of = to === "exchanges" ? "exchange" : "queue";
-  const cautionFor = (a: Setting & { of: string[] }) => {
+  const cautionFor = (a: Argument) => {
     if (to !== "all" && !a.of.includes(of)) return `This has no effect on ${of}s.`;
-    if (narrows(a) && a.types?.length === 1 && !a.ignored && to !== targetOf(`${a.types}`)) {
-      return `With this setting, the whole policy applies only to ${a.types} queues.`;
+    if (a.policy_types.length === 1 && !a.ignored && to !== targetOf(`${a.policy_types}`)) {
+      return `With this setting, the whole policy applies only to ${a.policy_types} queues.`;
     }
     return undefined;
   };
@@ -52,13 +48,14 @@ export function EditPolicy({
   const [pattern, setPattern] = useState(p.pattern ?? "");
   const [to, setTo] = useState(p["apply-to"] ?? "queues");
   const [priority, setPriority] = useState(String(p.priority ?? 0));
-  const draft = useDraft(useKeys(operator, to), p.definition);
-  const [asked, ask] = useState<{ about: string; agreed: boolean }>(); // The consent holds only for the same input.
+  const keys = useKeys(operator, to);
+  const draft = useDraft(keys, p.definition);
+  const [consent, question] = useConsent();
   const name = typedName || nameFor(pattern);
   const targets = ["queues", ...queueTypes.map(targetOf), ...(operator ? [] : ["exchanges", "all"])];
-  const narrowing = draft.known.filter((s) => narrows(s) && draft.entries.some((e) => e.name === s.name && e.text));
+  const used = keys.filter((a) => draft.entries.some((e) => e.name === a.name && (e.stored || e.text)));
   const types = queueTypes.filter(
-    (t) => ["all", "queues", targetOf(t)].includes(to) && narrowing.every((s) => takes(t, s)),
+    (t) => ["all", "queues", targetOf(t)].includes(to) && used.every((a) => a.policy_types.includes(t)),
   );
   const preview = {
     policy: { vhost, name, pattern, priority: +priority },
@@ -73,12 +70,7 @@ export function EditPolicy({
     const path = `${kind}/${at`${vhost}/${name}`}`;
     if (!p.name) await mustBeNew(path, `a policy “${name}”`);
     const body = { pattern, "apply-to": to, priority: +priority, definition };
-    const about = path + stringify(body);
-    const losses = asked?.agreed && asked.about === about ? "" : await lossesOf(path, body);
-    if (losses) {
-      ask({ about, agreed: false });
-      throw new Error(`${losses} Only a dead-letter exchange keeps them. To go on, tick the box above.`);
-    }
+    await consent("PUT", path, body);
     await call("PUT", path, body);
     done();
   };
@@ -148,14 +140,8 @@ export function EditPolicy({
             hint="If several policies match, the highest wins."
           />
         </div>
-        {asked && (
-          <Check
-            label="Remove the messages over the limit"
-            value={asked.agreed}
-            set={(agreed) => ask({ ...asked, agreed })}
-          />
-        )}
       </Form>
+      {question}
     </Dialog>
   );
 }

@@ -16,6 +16,7 @@ import { ChannelLink, ConnectionLink, prefetch } from "./client";
 import { CloseConnection } from "./close";
 import { Messages } from "./messages";
 import { Moves } from "./moves";
+import { InForce, Pause } from "./overrides";
 import { Publish } from "./publish";
 import { RemoveQueues } from "./queues";
 import { Readers } from "./readers";
@@ -58,6 +59,9 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               <a href={link(["events"], { search: name })}>Its history</a>
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && <Button onClick={() => open("publish")}>Publish</Button>}
+                {(rights.administrates || may("configure")) && q.type !== "stream" && (
+                  <Pause queue={q} changed={queue.again} />
+                )}
                 {may("read") && q.type !== "stream" && <Button onClick={() => open("purge")}>Purge</Button>}
                 {may("configure") && (
                   <Button class="danger" onClick={() => open("delete")}>
@@ -107,6 +111,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
             <Removed queue={q} />
             {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
             <Bindings queue={q} />
+            <InForce queue={q} changed={queue.again} />
             <div class="columns">
               <Section title="About">
                 <List
@@ -161,19 +166,16 @@ export function Queue({ route: { path, query } }: { route: Route }) {
   );
 }
 
-/** firstMemoryGroup is entry.Volatile: the groups from here on are in one broker's memory. */
-const firstMemoryGroup = 2 ** 31;
-
 function lasts(q: QueueInfo): string {
   if (q.exclusive) return `exclusive: as long as the connection ${q.owner_pid_details?.name ?? ""}`;
   if (q.auto_delete) return "auto-delete: until its last consumer leaves";
   if (q.durable) return "durable: on disk, on all its brokers";
-  return q.group < firstMemoryGroup ? "mirrored: on disk, on all its brokers" : "transient: until its broker stops";
+  return q.in_memory ? "transient: until its broker stops" : "mirrored: on disk, on all its brokers";
 }
 
-/** retention describes a stream's limits. A policy overrides an argument. */
+/** retention describes a stream's limits. */
 function retention(q: QueueInfo): string {
-  const setting = (key: string) => q.effective_policy_definition?.[key] ?? q.arguments[`x-${key}`];
+  const setting = (key: string) => q.settings_in_force?.[key]?.value;
   const [maxAge, bytes] = [setting("max-age"), setting("max-length-bytes")];
   const limits = [maxAge && `an age of ${maxAge}`, typeof bytes === "number" && `a size of ${size(bytes)}`];
   return limits.some(Boolean)

@@ -1,8 +1,8 @@
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { at, call, type Rights } from "../api";
 import { useApp } from "../app";
+import { Confirm } from "../consent";
 import { Button } from "../controls";
-import { Dialog, Form } from "../form";
 import { count, plural } from "../format";
 import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
@@ -187,7 +187,7 @@ export function Queues({ route: { query } }: { route: Route }) {
 
 /** RemoveQueues purges or deletes queues, and says what is lost. */
 export function RemoveQueues({
-  queues: given,
+  queues,
   purge,
   close,
   done,
@@ -198,26 +198,14 @@ export function RemoveQueues({
   done: () => void;
 }) {
   const { tell } = useApp();
-  const [queues, refresh] = useState(given);
-  const first = useRef(given);
-  useEffect(() => {
-    // Refresh the counts, so that the warning is up to date.
-    const given = first.current;
-    const fresh = given.slice(0, 50).map((q) => call<Queue>("GET", at`queues/${q.vhost}/${q.name}`).catch(() => q));
-    Promise.all(fresh).then((now) => refresh([...now, ...given.slice(50)]));
-  }, []);
-  const ready = queues.reduce((n, q) => n + q.messages_ready, 0);
-  const unacked = queues.reduce((n, q) => n + q.messages_unacknowledged, 0);
-  const delayed = queues.reduce((n, q) => n + (q.messages_delayed ?? 0), 0);
-  const andDelayed = delayed > 0 ? ` and ${plural(delayed, "delayed message")}` : "";
-  const held = unacked > 0 ? ` ${plural(unacked, "message")} held by consumers will stay.` : "";
+  const pathOf = (q: Queue) => at`queues/${q.vhost}/${q.name}` + (purge ? "/contents" : "");
   const consumers = queues.reduce((n, q) => n + q.consumers, 0);
   const which = queues.length === 1 ? `“${queues[0]?.name}”` : plural(queues.length, "queue");
   const remove = async () => {
     const failures: string[] = [];
     for (const q of queues) {
       try {
-        await call("DELETE", purge ? at`queues/${q.vhost}/${q.name}/contents` : at`queues/${q.vhost}/${q.name}`);
+        await call("DELETE", pathOf(q));
       } catch (e) {
         failures.push(`${q.name}: ${e instanceof Error ? e.message : e}`);
       }
@@ -227,37 +215,26 @@ export function RemoveQueues({
     tell(purge ? `Purged ${which}.` : `Deleted ${which}.`);
   };
   return (
-    <Dialog title={purge ? `Purge ${which}?` : `Delete ${which}?`} close={close}>
-      <Form
-        submit={
-          purge
-            ? `Remove ${plural(ready + delayed, "message")}`
-            : queues.length === 1
-              ? "Delete the queue"
-              : `Delete ${which}`
-        }
-        danger
-        action={remove}
-        close={close}
-      >
-        <p>
-          {purge
-            ? `${plural(ready, "ready message")}${andDelayed} will be deleted permanently.${held}`
-            : `${plural(ready + unacked, "message")}${andDelayed} will be deleted permanently, and ${plural(consumers, "consumer")} cancelled.`}
-        </p>
-        {queues.length > 1 && (
-          <ul class="names">
-            {queues.map((q) => (
-              <li key={keyOf(q)}>
-                {q.name}{" "}
-                <span class="muted">
-                  {plural(purge ? q.messages - q.messages_unacknowledged : q.messages, "message")}
-                </span>
-              </li>
-            ))}
-          </ul>
-        )}
-      </Form>
-    </Dialog>
+    <Confirm
+      title={purge ? `Purge ${which}?` : `Delete ${which}?`}
+      submit={purge ? (n) => `Remove ${plural(n, "message")}` : `Delete ${queues.length === 1 ? "the queue" : which}`}
+      changes={queues.map((q) => ["DELETE", pathOf(q)])}
+      action={remove}
+      close={close}
+    >
+      <p>
+        This can't be undone.{" "}
+        {purge
+          ? "Messages that consumers hold will stay."
+          : consumers > 0 && `It cancels ${plural(consumers, "consumer")}.`}
+      </p>
+      {queues.length > 1 && (
+        <ul class="names">
+          {queues.map((q) => (
+            <li key={keyOf(q)}>{q.name}</li>
+          ))}
+        </ul>
+      )}
+    </Confirm>
   );
 }

@@ -1,5 +1,6 @@
 import { useState } from "preact/hooks";
 import { at, call } from "../api";
+import { useConsent } from "../consent";
 import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Column } from "../table";
@@ -42,9 +43,10 @@ export function TopicPermissions({
           edit={() => edit(p)}
           remove={() =>
             remove({
-              title: `Delete the topic permissions of “${p.user}” in “${p.vhost}”?`,
-              text: "Only their ordinary permissions will then apply to the topic exchanges of this virtual host.",
-              path: at`topic-permissions/${p.vhost}/${p.user}`,
+              title: `Delete the topic permission of “${p.user}” for “${p.exchange}” in “${p.vhost}”?`,
+              text: "Only their ordinary permissions will then apply to this exchange.",
+              path: at`topic-permissions/${p.vhost}/${p.user}/${p.exchange}`,
+              dryRun: true,
             })
           }
         />
@@ -96,6 +98,18 @@ function Edit({
   const [exchange, setExchange] = useState(p.exchange ?? "amq.topic");
   const [write, setWrite] = useState(p.write ?? ".*");
   const [read, setRead] = useState(p.read ?? ".*");
+  const [consent, question] = useConsent();
+  const save = async () => {
+    const all = p.user ? [] : await call<TopicPermission[]>("GET", "topic-permissions");
+    if (all.some((other) => other.user === user && other.vhost === vhost && other.exchange === exchange)) {
+      throw new Error(`There is a topic permission of “${user}” for “${exchange}” already.`);
+    }
+    const path = at`topic-permissions/${vhost}/${user}`;
+    const body = { exchange, write, read };
+    await consent("PUT", path, body);
+    await call("PUT", path, body);
+    done();
+  };
   return (
     <Dialog
       title={p.user ? `Permissions of “${user}” for exchange “${exchange}”` : "New topic permission"}
@@ -105,10 +119,7 @@ function Edit({
         submit="Set the permissions"
         close={close}
         done={`The permissions of “${user}” for “${exchange}” are saved.`}
-        action={async () => {
-          await call("PUT", at`topic-permissions/${vhost}/${user}`, { exchange, write, read });
-          done();
-        }}
+        action={save}
       >
         {!p.user && (
           <>
@@ -123,6 +134,7 @@ function Edit({
         <Field label="Write: publish" value={write} set={setWrite} placeholder="^{username}\." />
         <Field label="Read: bind" value={read} set={setRead} />
       </Form>
+      {question}
     </Dialog>
   );
 }

@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
+import { useConsent } from "../consent";
 import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import { link } from "../route";
@@ -216,6 +217,7 @@ function EditPermission({
   const [configure, setConfigure] = useState(p.configure ?? ".*");
   const [write, setWrite] = useState(p.write ?? ".*");
   const [read, setRead] = useState(p.read ?? ".*");
+  const [consent, question] = useConsent();
   return (
     <Dialog title={p.user ? `Permissions of “${user}” in “${vhost}”` : "New permission"} close={close}>
       <Form
@@ -223,8 +225,12 @@ function EditPermission({
         close={close}
         done={`Set what “${user}” may do in “${vhost}”.`}
         action={async () => {
-          if (!p.user) await mustBeNew(at`permissions/${vhost}/${user}`, `a permission for “${user}” in “${vhost}”`);
-          await call("PUT", at`permissions/${vhost}/${user}`, { configure, write, read });
+          const path = at`permissions/${vhost}/${user}`;
+          const body = { configure, write, read };
+          // A first permission replaces nothing, and the form shows all that it allows.
+          if (p.user) await consent("PUT", path, body);
+          else await mustBeNew(path, `a permission for “${user}” in “${vhost}”`);
+          await call("PUT", path, body);
           done();
         }}
       >
@@ -239,6 +245,7 @@ function EditPermission({
         <Field label="Write: publish and bind" value={write} set={setWrite} />
         <Field label="Read: consume, purge and look" value={read} set={setRead} />
       </Form>
+      {question}
     </Dialog>
   );
 }

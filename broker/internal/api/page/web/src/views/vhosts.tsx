@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { Choice, Dialog, Field, Form } from "../form";
-import { count, plural } from "../format";
+import { count } from "../format";
 import { usePoll } from "../poll";
 import { link } from "../route";
 import type { Column } from "../table";
@@ -40,8 +40,9 @@ export function Vhosts({ name, forLimits }: { name?: string; forLimits?: boolean
               : () =>
                   remove({
                     title: `Delete virtual host “${v.name}”?`,
-                    text: `This also deletes its queues and ${plural(v.messages, "message")}.`,
+                    text: "This also deletes its queues, exchanges, policies and permissions.",
                     path: at`vhosts/${v.name}`,
+                    dryRun: true,
                   })
           }
         />
