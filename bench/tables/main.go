@@ -1,23 +1,27 @@
-// Command tables writes the main tables of the page "Benchmarks", and the README's chart, from the results of
-// one run. With -measure it makes that run first. `make benchmarks` and `make benchmark-page` call it in the
-// root of the repository.
+// Command tables writes every figure of the page "Benchmarks", its two pictures and the README's headline, from the
+// results of one run. With -measure it makes that run first. `make benchmarks` and `make benchmark-page` call it in
+// the root of the repository.
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/mirrormq/mirrormq/bench/report"
 	"github.com/mirrormq/mirrormq/internal/host/launch"
 )
 
-// resultsDirectory has a file for each measurement, with one report.History.
+// resultsDirectory has the files of each measurement.
 const resultsDirectory = "dist/benchmarks"
 
 func main() {
@@ -70,7 +74,7 @@ func measureAll(ctx context.Context, build string, short bool, only []string) er
 }
 
 func measure(ctx context.Context, m measurement, build string, short bool) error {
-	file := m.file(".")
+	file := m.file(".", historyFile)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.RemoveAll(file)); err != nil {
 		return err
 	}
@@ -78,8 +82,17 @@ func measure(ctx context.Context, m measurement, build string, short bool) error
 	fmt.Printf("\n== %s: %s\n", m.name, strings.Join(words, " "))
 	command := exec.CommandContext(ctx, words[0], words[1:]...)
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
+	var output bytes.Buffer
+	if m.name == quorums {
+		command.Stdout = io.MultiWriter(os.Stdout, &output)
+	}
 	if err := command.Run(); err != nil {
 		return errors.Join(err, os.RemoveAll(file)) // The figures of a failed run must not reach the page.
 	}
-	return nil
+	if m.name == quorums { // That command prints its table, and doesn't know the build.
+		history, err := json.Marshal(report.History{Commit: build})
+		return errors.Join(err, os.WriteFile(m.file(".", tableFile), output.Bytes(), 0o644), os.WriteFile(file, history, 0o644))
+	}
+	_, err := os.Stat(file) // A command that this machine can't run says so, and succeeds.
+	return err
 }

@@ -8,30 +8,34 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/mirrormq/mirrormq/bench/report"
 )
 
 const (
-	pagePath  = "docs/reference/benchmarks.md"
-	chartPath = "docs/benchmarks.svg"
+	pagePath    = "docs/reference/benchmarks.md"
+	chartPath   = "docs/benchmarks.svg"
+	quorumsPath = "docs/quorums.svg"
 
 	ours      = "mirrormq"
 	rabbitMQ  = "rabbitmq"
 	jetStream = "jetstream"
+	mosquitto = "mosquitto"
 )
 
 // run holds the results of one build, by the names of their measurements.
 type run struct {
+	root    string
 	results map[string]report.History
 	missing error // names the figures that the pages need, and that the results lack
 }
 
 func readRun(root string) (*run, error) {
-	r := &run{results: map[string]report.History{}}
+	r := &run{root: root, results: map[string]report.History{}}
 	for _, m := range measurements {
-		text, err := os.ReadFile(m.file(root))
+		text, err := os.ReadFile(m.file(root, historyFile))
 		if errors.Is(err, fs.ErrNotExist) && m.isVariation {
 			continue
 		} else if err != nil {
@@ -39,7 +43,7 @@ func readRun(root string) (*run, error) {
 		}
 		var history report.History
 		if err := json.Unmarshal(text, &history); err != nil {
-			return nil, fmt.Errorf("%s: %w", m.file(root), err)
+			return nil, fmt.Errorf("%s: %w", m.file(root, historyFile), err)
 		}
 		r.results[m.name] = history
 		if first := r.results[measurements[0].name].Commit; history.Commit != first {
@@ -47,6 +51,21 @@ func readRun(root string) (*run, error) {
 		}
 	}
 	return r, nil
+}
+
+// measured returns the measurements of a table that have results.
+func (r *run) measured(table string) []measurement {
+	return slices.DeleteFunc(slices.Clone(measurements), func(m measurement) bool {
+		_, hasResults := r.results[m.name]
+		return m.table != table || !hasResults
+	})
+}
+
+// text returns one of a measurement's files.
+func (r *run) text(m measurement, ending string) string {
+	text, err := os.ReadFile(m.file(r.root, ending))
+	r.missing = errors.Join(r.missing, err)
+	return string(text)
 }
 
 // source names a scenario in the results of a measurement.
@@ -66,10 +85,12 @@ func (r *run) cells(s source, key string, peers ...string) string {
 	cells := []string{number(own)}
 	for _, peer := range peers {
 		other := r.results[s.measurement].Results[s.scenario][peer][key].Value
-		cells = append(cells, peerCell(own, other, strings.HasSuffix(key, "rate")))
+		cells = append(cells, peerCell(own, other, isMoreBetter(key)))
 	}
 	return strings.Join(cells, " | ")
 }
+
+func isMoreBetter(key string) bool { return strings.HasSuffix(key, "rate") }
 
 // peerCell says in words how a peer's figure compares to ours, so that the table needs no legend. A peer that is
 // ahead is bold.
@@ -110,7 +131,7 @@ func number(value float64) string {
 
 func (r *run) build() string {
 	h := r.results[peak]
-	return fmt.Sprintf("![%s](../benchmarks.svg)\n\nThe next two sections are from one run of the build `%s`, on %s, beside %s. "+
+	return fmt.Sprintf("![%s](../benchmarks.svg)\n\nAll figures on this page are from one run of the build `%s`, on %s, beside %s. "+
 		"Brokers and clients shared %d cores (%s) and %d GiB of memory.\n",
 		chartTitle, h.Commit, h.When.Format("2 January 2006"), h.Versions[rabbitMQ], h.Machine.Cores, h.Machine.CPU, (h.Machine.MemoryMiB+512)>>10)
 }
@@ -146,14 +167,10 @@ func (r *run) stepsTable() string {
 	return table
 }
 
-func (r *run) peersTable() string {
-	table := "    mirrormq bench compare " + commonFlags + "\n\n" +
-		"A row's flags replace those of the same name in this command.\n\n" +
-		"| load and flags | measure | MirrorMQ | RabbitMQ | JetStream |\n| --- | --- | --- | --- | --- |\n"
-	for _, m := range measurements {
-		if _, measured := r.results[m.name]; !measured {
-			continue
-		}
+// peersTable returns the rows of one table that compares with RabbitMQ and JetStream.
+func (r *run) peersTable(name string) string {
+	table := "| load and flags | measure | MirrorMQ | RabbitMQ | JetStream |\n| --- | --- | --- | --- | --- |\n"
+	for _, m := range r.measured(name) {
 		load := fmt.Sprintf("%s: `%s`", m.what, m.ownFlags())
 		for _, row := range m.rows {
 			table += fmt.Sprintf("| %s | %s | %s |\n", load, row.label, r.cells(source{m.name, m.scenario}, row.key, rabbitMQ, jetStream))
@@ -163,19 +180,37 @@ func (r *run) peersTable() string {
 	return table
 }
 
+// headline returns the README's chart and figures.
+func (r *run) headline() string {
+	both := func(s source, key string) (own, other string) {
+		return number(r.value(s, ours, key)), number(r.value(s, rabbitMQ, key))
+	}
+	ownRate, otherRate := both(source{network, "2ms"}, rate.key)
+	ownPause, otherPause := both(source{failover, failover}, pause.key)
+	return fmt.Sprintf("![%s](%s)\n\nUnder a typical load, three brokers confirm %s events a second, and the quorum queues of %s confirm %s. "+
+		"If a leader is killed, confirms pause for %s ms, against RabbitMQ's %s ms.\n",
+		chartTitle, chartPath, ownRate, r.results[peak].Versions[rabbitMQ], otherRate, ownPause, otherPause)
+}
+
 // writePages changes no file unless it has every figure.
 func writePages(root string) error {
 	r, err := readRun(root)
 	if err != nil {
 		return err
 	}
-	page, pageErr := withParts(filepath.Join(root, pagePath), map[string]string{
-		"build": r.build(), "typical": r.typicalTable(), "steps": r.stepsTable(), "peers": r.peersTable(),
-	})
-	readme, readmeErr := withParts(filepath.Join(root, "README.md"), map[string]string{
-		"chart": fmt.Sprintf("![%s](%s)\n", chartTitle, chartPath),
-	})
-	files := map[string]string{pagePath: page, "README.md": readme, chartPath: r.chart()}
+	prices := measurement{name: quorums}
+	parts := map[string]string{
+		"build": r.build(), typical: r.typicalTable(), "steps": r.stepsTable(),
+		"command": "    mirrormq bench compare " + commonFlags + "\n",
+		quorums:   "    " + quorumsCommand + "\n\n" + r.text(prices, tableFile),
+		everyday:  r.everydayTable(), othersTable: r.othersTable(),
+	}
+	for _, name := range []string{peakTable, latencyTable, failover, footprintTable} {
+		parts[name] = r.peersTable(name)
+	}
+	page, pageErr := withParts(filepath.Join(root, pagePath), parts)
+	readme, readmeErr := withParts(filepath.Join(root, "README.md"), map[string]string{"chart": r.headline()})
+	files := map[string]string{pagePath: page, "README.md": readme, chartPath: r.chart(), quorumsPath: r.text(prices, pictureFile)}
 	if err := errors.Join(pageErr, readmeErr, r.missing); err != nil {
 		return err
 	}

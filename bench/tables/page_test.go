@@ -1,11 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"encoding/xml"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/mirrormq/mirrormq/bench"
@@ -23,7 +26,8 @@ func read(t *testing.T, root, name string) string {
 }
 
 // checkout returns a directory with the real pages and with results, in which each figure of ours is 4,000,
-// and each of RabbitMQ's is 1,000. The function may change those of the peak.
+// and each of RabbitMQ's is 1,000. Only one everyday pattern at three brokers, and mosquitto, have other figures.
+// The function may change the results of the peak.
 func checkout(t *testing.T, change func(*report.History)) string {
 	root := t.TempDir()
 	write := func(path string, text []byte) {
@@ -33,10 +37,19 @@ func checkout(t *testing.T, change func(*report.History)) string {
 	for _, name := range []string{pagePath, "README.md"} {
 		write(filepath.Join(root, name), []byte(read(t, "../..", name)))
 	}
+	patterns := []report.Pattern{{Key: "requeue", Name: "a requeue"}, {Key: "poll", Name: "a poll"}}
 	all := func(value float64) map[string]report.Result {
 		figures := map[string]report.Result{}
 		for _, figure := range report.Figures {
 			figures[figure.Key] = report.Result{Value: value}
+		}
+		for _, m := range slices.DeleteFunc(slices.Clone(measurements), func(m measurement) bool { return m.table != othersTable }) {
+			for _, row := range m.rows {
+				figures[row.key] = report.Result{Value: value}
+			}
+		}
+		for _, pattern := range patterns {
+			figures[pattern.Key] = report.Result{Value: value}
 		}
 		for _, step := range trips.Steps {
 			figures[step.Name+", at the leader"] = report.Result{Value: value}
@@ -47,12 +60,24 @@ func checkout(t *testing.T, change func(*report.History)) string {
 	for _, m := range measurements {
 		brokers := map[string]map[string]report.Result{launch.MirrorMQ{}.Name(): all(4000), launch.RabbitMQ{}.Name(): all(1000)}
 		history := report.History{Commit: "one", Results: map[string]map[string]map[string]report.Result{m.scenario: brokers, "2ms": brokers, "40ms": brokers}}
-		if m.name == peak {
+		switch m.name {
+		case peak:
 			change(&history)
+		case "everyday-three":
+			brokers[rabbitMQ]["requeue"] = report.Result{Value: 8000}
+		case devices:
+			brokers[launch.Mosquitto{}.Name()] = all(500)
+		case quorums:
+			write(m.file(root, tableFile), []byte("| the prices |\n"))
+			write(m.file(root, pictureFile), []byte("<svg/>"))
 		}
+		var reports bytes.Buffer
+		comparison := report.Comparison{Reports: [][]report.Report{{{Patterns: patterns}}}}
+		testsupport.Must(t, report.Document{Comparisons: []report.Comparison{comparison}}.WriteJSON(&reports))
+		write(m.file(root, reportsFile), reports.Bytes())
 		text, err := json.Marshal(history)
 		testsupport.Must(t, err)
-		write(m.file(root), text)
+		write(m.file(root, historyFile), text)
 	}
 	return root
 }
@@ -63,10 +88,17 @@ func TestResultsBecomeTablesAndAChart(t *testing.T) {
 	page, chart := read(t, root, pagePath), read(t, root, chartPath)
 	for _, want := range []string{
 		"the build `one`", "| 2 ms | events/s | 4,000 | 1,000 (4.0× worse) |", "| confirm p99, ms | 4,000 | **1,000 (4.0× better)** |  |",
-		"| confirm by name | 4000.0 | 4000.0 | **1000.0** | **1000.0** |", "## Not measured",
+		"| confirm by name | 4000.0 | 4000.0 | **1000.0** | **1000.0** |", "## Not measured", "| the prices |",
+		"| a requeue | 4,000 (4.0×) | 4,000 (4.0×) | **4,000 (0.50×)** |",
+		"| memory for an idle client, bytes | 4,000 | mosquitto: **500 (8.0× better)** |",
 	} {
 		testsupport.ExpectText(t, "the page", page, want)
 	}
+	if strings.Contains(page, "| a poll |") || strings.Contains(page, "publishing over AMQP") {
+		t.Error("want only the everyday patterns and the other cases in which a peer is ahead")
+	}
+	testsupport.ExpectText(t, "the picture of the quorums", read(t, root, quorumsPath), "<svg/>")
+	testsupport.ExpectText(t, "the README", read(t, root, "README.md"), "confirms pause for 4,000 ms, against RabbitMQ's 1,000 ms")
 	testsupport.ExpectText(t, "the README", read(t, root, "README.md"), "]("+chartPath+")")
 	testsupport.ExpectText(t, "RabbitMQ's bar", chart, "width='90'")
 	testsupport.ExpectText(t, "the usual client", chart, "Client: amqp091-go")
@@ -76,6 +108,15 @@ func TestResultsBecomeTablesAndAChart(t *testing.T) {
 	testsupport.Must(t, writePages(root))
 	if read(t, root, pagePath) != page {
 		t.Error("want the same page from the same results")
+	}
+}
+
+// A figure outside the marks would survive the next run, and pass for one of that build.
+func TestThePageHasNoTableOfFiguresOfItsOwn(t *testing.T) {
+	written := regexp.MustCompile(`(?s)<!-- make benchmarks: .*?<!-- end of \w+ -->`)
+	rest := written.ReplaceAllString(read(t, "../..", pagePath), "")
+	if figure := regexp.MustCompile(`\| \**\d.*|.*\d×`).FindString(rest); figure != "" {
+		t.Errorf("the page has %q outside its marks: add the measurement to the plan, or give only its command", figure)
 	}
 }
 
@@ -113,7 +154,11 @@ func TestUnfitResultsChangeNoPage(t *testing.T) {
 
 func TestThePlanNamesScenariosThatExist(t *testing.T) {
 	for _, m := range measurements {
-		if m.name != network && !slices.ContainsFunc(bench.Scenarios(), func(s bench.Named) bool { return s.Name == m.scenario }) {
+		if m.suite != "" {
+			name, _ := m.suiteName()
+			testsupport.ExpectText(t, "the measurements of make measure", read(t, "../..", ".ci/suite"), "\nmeasure_"+name+"()")
+		}
+		if m.scenario != "" && !slices.ContainsFunc(bench.Scenarios(), func(s bench.Named) bool { return s.Name == m.scenario }) {
 			t.Errorf("%s needs the scenario %q", m.name, m.scenario)
 		}
 	}

@@ -1,5 +1,5 @@
 // Package sick measures what clients notice if a broker lives, but is slow. Its tests are the measurements
-// sick, hung-disk, false-alarms and storm of `make measure`; docs/reference/benchmarks.md describes them.
+// sick, hung-disk, false-alarms and storm of `make measure`.
 // A plain `go test` runs only the tests of the arithmetic.
 //
 // Each measurement runs again in a child process, with private namespaces for processes, mounts and the
