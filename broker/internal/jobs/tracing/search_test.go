@@ -95,6 +95,21 @@ func TestALostAckDoesNotEndAStory(t *testing.T) {
 	}
 }
 
+func TestAStorySaysAgainOnlyAfterAnEarlierDelivery(t *testing.T) {
+	steps := searchAll(t, []traces.Step{
+		{Kind: traces.Published, Queues: []string{"q"}},
+		{Kind: traces.Delivered, Queue: "q", Number: 1, Connection: "1", Redelivered: true},
+		{Kind: traces.Requeued, Queue: "q", Number: 1, Connection: "1"},
+		{Kind: traces.Delivered, Queue: "q", Number: 1, Connection: "2", Redelivered: true},
+	}, Query{Count: 1}).Stories[0].Steps
+	if first := steps[1].Text; strings.Contains(first, "again") || !strings.Contains(first, "redelivered flag") {
+		t.Errorf("the first delivery reads %q, want its flag, and no \"again\"", first)
+	}
+	if second := steps[3].Text; !strings.Contains(second, "delivered it again") {
+		t.Errorf("the second delivery reads %q, want \"again\"", second)
+	}
+}
+
 // backlog returns the publishes of n messages, and then their acks.
 func backlog(n uint64, fingerprints uint64) []traces.Step {
 	steps := make([]traces.Step, 2*n)

@@ -38,7 +38,7 @@ func tell(p *path, viewer *rights, exists func(queue string) bool) apitypes.Stor
 		story.Steps = append(story.Steps, apitypes.StoryStep{
 			Position: r.position, Time: step.Time, Broker: step.Broker, Kind: string(step.Kind), Reason: string(step.Reason),
 			Queue: step.Queue, Queues: step.Queues, User: step.User, Connection: step.Connection, Consumer: step.Consumer,
-			Text: sentence(&step),
+			Text: sentence(&step, p.steps[:i]),
 		})
 	}
 	return story
@@ -84,7 +84,8 @@ func notesOf(p *path, viewer *rights, exists func(queue string) bool) (notes []s
 	return notes
 }
 
-func sentence(s *traces.Step) string {
+// sentence describes a step that follows the earlier ones.
+func sentence(s *traces.Step, earlier []*record) string {
 	switch s.Kind {
 	case traces.Published:
 		return fmt.Sprintf("%s published it to %s. It was routed to %s%s.", client("User", s), route(s), named("queue", s.Queues, s.MoreQueues), because(s))
@@ -96,7 +97,7 @@ func sentence(s *traces.Step) string {
 		}
 		return fmt.Sprintf("The publish by %s to %s was not accepted%s.", client("user", s), route(s), because(s))
 	case traces.Delivered:
-		return delivery(s)
+		return delivery(s, earlier)
 	case traces.Acked:
 		if s.Reason == traces.NoAck {
 			return fmt.Sprintf("Queue %q counted it as done, because the consumer sends no acks.", s.Queue)
@@ -129,15 +130,21 @@ func move(s *traces.Step) string {
 	return fmt.Sprintf("%s moved it from queue %q to queue %q.", who, s.Queue, s.Queues[0])
 }
 
-func delivery(s *traces.Step) string {
-	again := ""
-	if s.Redelivered {
-		again = " again"
+// delivery says "again" only after an earlier delivery. The redelivered flag doesn't prove one: a new leader also sets it
+// on messages that the former leader may have delivered.
+func delivery(s *traces.Step, earlier []*record) string {
+	to := client("user", s)
+	if s.Consumer != "" {
+		to = fmt.Sprintf("consumer %q of %s", s.Consumer, to)
 	}
-	if s.Consumer == "" {
-		return fmt.Sprintf("Queue %q delivered it%s to %s.", s.Queue, again, client("user", s))
+	deliveredIt := func(r *record) bool { return r.Kind == traces.Delivered && r.Queue == s.Queue && r.Number == s.Number }
+	switch {
+	case !s.Redelivered:
+		return fmt.Sprintf("Queue %q delivered it to %s.", s.Queue, to)
+	case slices.ContainsFunc(earlier, deliveredIt):
+		return fmt.Sprintf("Queue %q delivered it again to %s.", s.Queue, to)
 	}
-	return fmt.Sprintf("Queue %q delivered it%s to consumer %q of %s.", s.Queue, again, s.Consumer, client("user", s))
+	return fmt.Sprintf("Queue %q delivered it to %s. It had the redelivered flag, but the trace shows no earlier delivery.", s.Queue, to)
 }
 
 func noRoute(s *traces.Step) string {
