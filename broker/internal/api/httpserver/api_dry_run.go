@@ -6,16 +6,19 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/backlog"
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
+	"github.com/mirrormq/mirrormq/broker/internal/protocol/inprocess"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 // dryRunHandlers says what a request would discard, and changes nothing. A dry run has the request's method and body,
 // and its path behind dryRunPrefix. A query parameter was turned down: RabbitMQ and older brokers would ignore it, and
 // make the change.
 //
-// A dry run needs the same tag as the request, and access to the vhost. It shows no more than the lists of that vhost.
+// A dry run refuses what the request would refuse. So if the request runs as a client, the dry run asks that client's checks.
 type dryRunHandlers struct {
 	*local
 	source        DryRuns
@@ -24,6 +27,7 @@ type dryRunHandlers struct {
 	declareAPI    *declareHandlers
 	definitionAPI *definitionHandlers
 	overrideAPI   *overrideHandlers
+	vhostAPI      *vhostHandlers
 }
 
 // DryRuns tells what changes would do.
@@ -67,7 +71,7 @@ func (s *dryRunHandlers) dryRunRoutes(withLimits bool) []route {
 		{"exchanges/*/*", managing, onDelete(of(s.deleteExchange))},
 		{"bindings/*/e/*/q/*/*", managing, onDelete(of(s.unbind(false)))},
 		{"bindings/*/e/*/e/*/*", managing, onDelete(of(s.unbind(true)))},
-		{"vhosts/*", administrating, onDelete(of(deleteVhostOps))},
+		{"vhosts/*", administrating, onDelete(of(s.deleteVhost))},
 		{"permissions/*/*", administrating, methods{http.MethodPut: of(putPermissionOps)}},
 		{"topic-permissions/*/*", administrating, topics},
 		{"topic-permissions/*/*/*", administrating, topics},
@@ -203,28 +207,36 @@ func (s *dryRunHandlers) override(w http.ResponseWriter, r *http.Request, args [
 	return opsOrFailure(w, ops, err)
 }
 
+// checkQueue reports whether the viewer may act on the path's queue. If not, it answers the request.
+func (s *dryRunHandlers) checkQueue(w http.ResponseWriter, r *http.Request, args []string, needs users.Action) bool {
+	if viewerOf(r).name == "" { // The local operator needs no permission for a queue.
+		return s.checkVhost(w, r, args[0])
+	}
+	return s.asClient(w, r, args[0], func(c *inprocess.Client) error { return c.CheckQueue(args[1], needs) })
+}
+
 func (s *dryRunHandlers) deleteQueue(w http.ResponseWriter, r *http.Request, args []string) []byte {
-	if !s.declareAPI.queueExists(w, r, args) {
+	if !s.declareAPI.queueExists(w, r, args) || !s.checkQueue(w, r, args, users.Configure) {
 		return nil
 	}
 	var refusal error
 	switch q, _, _ := s.declareAPI.source.Queue(args[0], args[1]); { // If the counts are unknown, the loss says so.
 	case isSet(r, "if-unused") && q.Consumers > 0:
-		refusal = apitypes.Invalid("the broker would refuse to delete %q: it is in use", q.Name)
+		refusal = apitypes.WithKind(amqp.KindInUse, apitypes.Invalid("the broker would refuse to delete %q: it is in use", q.Name))
 	case isSet(r, "if-empty") && q.Ready+q.Unacked+q.Delayed > 0:
-		refusal = apitypes.Invalid("the broker would refuse to delete %q: it is not empty", q.Name)
+		refusal = apitypes.WithKind(amqp.KindNotEmpty, apitypes.Invalid("the broker would refuse to delete %q: it is not empty", q.Name))
 	}
 	return opsOrFailure(w, topology.AppendDeleteQueue(nil, args[0], args[1], 0), refusal)
 }
 
 // purge needs no ops, because it changes no topology.
 func (s *dryRunHandlers) purge(w http.ResponseWriter, r *http.Request, args []string) {
-	if !s.checkVhost(w, r, args[0]) {
+	if !s.checkQueue(w, r, args, users.Read) {
 		return
 	}
 	q, _, err := s.declareAPI.source.Queue(args[0], args[1])
 	if q.Type == "stream" {
-		err = apitypes.Invalid("a stream can't be purged")
+		err = apitypes.WithKind(amqp.KindIsStream, apitypes.Invalid("a stream can't be purged"))
 	}
 	found, waiting := apitypes.NewDryRun(), q.Ready+q.Delayed
 	if waiting > 0 || q.CountsUnknown {
@@ -236,10 +248,14 @@ func (s *dryRunHandlers) purge(w http.ResponseWriter, r *http.Request, args []st
 }
 
 func (s *dryRunHandlers) deleteExchange(w http.ResponseWriter, r *http.Request, args []string) []byte {
-	if !s.checkVhost(w, r, args[0]) {
+	if _, ok := s.declareAPI.exchangeAPI.shownExchange(w, r, args); !ok {
 		return nil
 	}
-	return topology.AppendDeleteExchange(nil, args[0], exchangeIn(args[1]), isSet(r, "if-unused"))
+	name, ifUnused := exchangeIn(args[1]), isSet(r, "if-unused")
+	if !s.asClient(w, r, args[0], func(c *inprocess.Client) error { return c.CheckExchangeDeletion(name, ifUnused) }) {
+		return nil
+	}
+	return topology.AppendDeleteExchange(nil, args[0], name, ifUnused)
 }
 
 func (s *dryRunHandlers) unbind(toExchange bool) opsOf {
@@ -250,13 +266,19 @@ func (s *dryRunHandlers) unbind(toExchange bool) opsOf {
 			return nil
 		}
 		b := e.binding(found.RoutingKey, found.Arguments)
+		if !s.asClient(w, r, e.vhost, func(c *inprocess.Client) error { return c.CheckUnbind(b) }) {
+			return nil
+		}
 		b.Vhost = e.vhost
 		ops, err := topology.AppendUnbind(nil, &b)
 		return opsOrFailure(w, ops, err)
 	}
 }
 
-func deleteVhostOps(_ http.ResponseWriter, _ *http.Request, args []string) []byte {
+func (s *dryRunHandlers) deleteVhost(w http.ResponseWriter, _ *http.Request, args []string) []byte {
+	if !s.vhostAPI.checkUnprotected(w, args[0]) {
+		return nil
+	}
 	return topology.AppendDeleteVhost(nil, args[0])
 }
 

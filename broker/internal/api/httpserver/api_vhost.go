@@ -182,9 +182,17 @@ func (s *vhostHandlers) setProtection(did, value string) handler {
 	}
 }
 
+// checkUnprotected reports whether a vhost may be deleted. If not, it answers the request.
+func (s *vhostHandlers) checkUnprotected(w http.ResponseWriter, vhost string) bool {
+	isProtected := s.protectedVhosts()[vhost]
+	if isProtected {
+		writeError(w, http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '"+vhost+"' because it is protected from deletion")
+	}
+	return !isProtected
+}
+
 func (s *vhostHandlers) deleteVhost(w http.ResponseWriter, r *http.Request, args []string) {
-	if s.protectedVhosts()[args[0]] {
-		writeError(w, http.StatusPreconditionFailed, "precondition_failed", "Refusing to delete virtual host '"+args[0]+"' because it is protected from deletion")
+	if !s.checkUnprotected(w, args[0]) {
 		return
 	}
 	s.change(w, r, "vhost deleted over http", args[0], func(r *http.Request) (bool, error) {

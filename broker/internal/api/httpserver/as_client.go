@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/login/remote"
@@ -48,7 +49,7 @@ func (s *local) asUser(w http.ResponseWriter, r *http.Request, user, vhost strin
 		s.answerFailure(ctx, w, err)
 		return false
 	}
-	if r.Method == http.MethodDelete {
+	if r.Method == http.MethodDelete && !strings.HasPrefix(pathOf(r), dryRunPrefix) {
 		s.logOnly(r, "deleted over http", "path", r.URL.Path)
 	}
 	return true

@@ -50,9 +50,10 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 		local: l, source: c.Source, defaultQueueType: c.DefaultQueueType,
 		release: c.Version, exchangeAPI: h.exchangeAPI, parameterAPI: h.parameterAPI,
 	}
+	h.vhostAPI = &vhostHandlers{local: l, source: c.Source, defaultQueueType: c.DefaultQueueType}
 	h.dryRunAPI = &dryRunHandlers{
 		local: l, source: c.DryRuns, messages: c.Messages, peers: p,
-		declareAPI: h.declareAPI, definitionAPI: h.definitionAPI, overrideAPI: h.overrideAPI,
+		declareAPI: h.declareAPI, definitionAPI: h.definitionAPI, overrideAPI: h.overrideAPI, vhostAPI: h.vhostAPI,
 	}
 	h.linkAPI = &linkHandlers{local: l, peers: p, parameterAPI: h.parameterAPI}
 	h.healthAPI = &healthHandlers{local: l, source: c.Source, control: c.Control, peers: p}
@@ -67,7 +68,6 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 	h.streamAPI = &streamHandlers{local: l, source: c.Source, stored: c.Offsets, peers: p}
 	h.traceAPI = &traceHandlers{local: l}
 	h.userAPI = &userHandlers{local: l, limitsAPI: h.limitsAPI}
-	h.vhostAPI = &vhostHandlers{local: l, source: c.Source, defaultQueueType: c.DefaultQueueType}
 	h.summaryAPI = &summaryHandlers{
 		local: l, source: c.Source, peers: p, defaultQueueType: c.DefaultQueueType, release: c.Version,
 		clientAPI: h.clientAPI, exchangeAPI: h.exchangeAPI, mqttAPI: h.mqttAPI, queueAPI: h.queueAPI,

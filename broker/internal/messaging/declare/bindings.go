@@ -21,6 +21,12 @@ func (d *Declarer) Unbind(ctx context.Context, b topology.Binding, answer func()
 	return d.ChangeBindingIf(ctx, nil, b, false, answer)
 }
 
+// CheckUnbind makes the checks of Unbind.
+func (d *Declarer) CheckUnbind(b topology.Binding) error {
+	_, _, err := d.checkBinding(false, &b)
+	return err
+}
+
 // ChangeBindingIf is Bind if add is set, and otherwise Unbind. The condition is an encoded prefix for the op, from
 // topology.AppendIfHolder: the change then applies only while the client still holds its MQTT session. An empty
 // condition always holds.

@@ -144,9 +144,7 @@ func (d *Declarer) checkNewExchange(wanted *topology.Exchange) error {
 func (d *Declarer) DeleteExchange(ctx context.Context, name string, ifUnused bool, answer func()) error {
 	c := d.Client
 	name = topology.StripName(name)
-	err := c.Access.FirstRefusal(access.Always(topology.CheckExchangeDeletion(c.Vhost, name)),
-		c.Access.Needs(users.Configure, topology.ExchangeKind, name))
-	if err != nil {
+	if err := c.mayDeleteExchange(name); err != nil {
 		return err
 	}
 	ops := topology.AppendDeleteExchange(raftgroup.TakeOps(), c.Vhost, name, ifUnused)
@@ -164,4 +162,22 @@ func (d *Declarer) DeleteExchange(ctx context.Context, name string, ifUnused boo
 		answer()
 		return nil
 	})
+}
+
+func (c *Client) mayDeleteExchange(name string) error {
+	return c.Access.FirstRefusal(access.Always(topology.CheckExchangeDeletion(c.Vhost, name)),
+		c.Access.Needs(users.Configure, topology.ExchangeKind, name))
+}
+
+// CheckExchangeDeletion makes the checks of DeleteExchange, except for those of the topology's op.
+func (d *Declarer) CheckExchangeDeletion(ctx context.Context, name string, ifUnused bool) error {
+	name = topology.StripName(name)
+	if err := d.Client.mayDeleteExchange(name); err != nil || !ifUnused {
+		return err
+	}
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		_, err := d.Client.heldForDeletion(ctx, name, ifUnused)
+		return err
+	})
+	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/declare"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
+	"github.com/mirrormq/mirrormq/internal/model/users"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -204,6 +205,24 @@ func (c *Client) Bind(b topology.Binding) error {
 func (c *Client) Unbind(b topology.Binding) error {
 	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
 	return c.do(invalid, func() error { return c.channel.Declarer.Unbind(c.requests, b, func() {}) })
+}
+
+// CheckQueue returns the error of a request that needs a permission for a queue, and changes nothing. The next two methods
+// do the same for their requests.
+func (c *Client) CheckQueue(name string, needs users.Action) error {
+	return c.do(check(nil, name), func() error {
+		_, err := c.channel.Declarer.QueueFor(name, needs)
+		return err
+	})
+}
+
+func (c *Client) CheckExchangeDeletion(name string, ifUnused bool) error {
+	return c.do(check(nil, name), func() error { return c.channel.Declarer.CheckExchangeDeletion(c.requests, name, ifUnused) })
+}
+
+func (c *Client) CheckUnbind(b topology.Binding) error {
+	invalid := check(b.Arguments, b.Destination, b.Source, b.RoutingKey)
+	return c.do(invalid, func() error { return c.channel.Declarer.CheckUnbind(b) })
 }
 
 // Publish publishes a mandatory message, and reports whether a queue has stored it. It waits during an alarm.
