@@ -66,7 +66,7 @@ func (p *Publisher) takeLimitHeader(properties amqp.RawProperties) (amqp.RawProp
 	var level uint64
 	p.parts.broker.topology.View(func(s *topology.State) { level = s.FormatLevel() })
 	if level < topology.LimitRuleLevel {
-		return nil, amqp.PreconditionFailed("the header %s needs format level %d: upgrade all brokers first", entry.WithinLimitsHeader, topology.LimitRuleLevel)
+		return nil, amqp.PreconditionFailed("the header %s needs format level %d: %s", entry.WithinLimitsHeader, topology.LimitRuleLevel, topology.LevelAdvice)
 	}
 	r := &p.parts.rewriter
 	return keepSmall(&r.limit, properties.AppendWithout(r.limit[:0], entry.WithinLimitsHeader)), nil

@@ -22,10 +22,11 @@ const (
 	ReasonZoneRisk       = "zone_risk"     // concerns the cluster, so its cases have an empty vhost
 	ReasonWrongClock     = "wrong_clock"   // concerns a broker
 	ReasonOtherCluster   = "other_cluster" // also concerns the cluster
+	ReasonLevelHeld      = "level_held"    // only its hold keeps the format level from rising; it has no cases
 )
 
 // NotMirroredAdvice tells the operator what to do about a queue with ReasonNotMirrored.
-const NotMirroredAdvice = "The queue is still in one broker's memory, and would be lost with it. It gets mirrored once all brokers are reachable and upgraded, and have room."
+const NotMirroredAdvice = "The queue is still in one broker's memory, and would be lost with it. It gets mirrored once all brokers are reachable and have room, and any upgrade is finished."
 
 // PausedAdvice tells the operator what to do about a queue with ReasonPaused.
 const PausedAdvice = "Its messages wait until you resume it, on the page or with mirrormq queue resume. TTLs and length limits still apply."

@@ -44,6 +44,10 @@ func (p Parameter) Key() objects.Key {
 // IsGlobal reports whether the parameter is cluster-wide.
 func (p *Parameter) IsGlobal() bool { return p.Vhost == "" && p.Component == "" }
 
+// IsLevelHold reports whether the parameter is HeldFormatLevel. The hold belongs to one cluster's upgrade, so neither
+// definitions nor backups carry it to another cluster, or to a later day.
+func (p *Parameter) IsLevelHold() bool { return p.IsGlobal() && p.Name == HeldFormatLevel }
+
 // IsHidden reports whether the broker keeps the parameter for its own work. Lists, definitions and backups omit it.
 func (p *Parameter) IsHidden() bool {
 	return p.Component == RecordComponent || p.Component == traces.Component

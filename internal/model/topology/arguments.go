@@ -148,7 +148,7 @@ func CheckQuorumSetting(s *State, definition amqp.Table) string {
 	switch {
 	case !isSet:
 	case s.formatLevel < QuorumPolicyLevel:
-		return fmt.Sprintf("ack-quorum needs format level %d: upgrade all brokers first", QuorumPolicyLevel)
+		return checkLevel(s, "the setting ack-quorum", QuorumPolicyLevel)
 	case s.members != nil && n > s.members.HighestQuorum():
 		return fmt.Sprintf("ack-quorum %d is above the cluster's limit of %d replicas", n, s.members.HighestQuorum())
 	}

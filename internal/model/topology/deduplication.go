@@ -85,8 +85,8 @@ func checkDeduplication(arguments amqp.Table, byType bool, what string) *amqp.Er
 // deduplication off.
 func CheckQueueLevel(q *Queue, level uint64) *amqp.Error {
 	if level < streamKeysLevel && QueueType(q.Arguments) == "stream" && q.Arguments[deduplicationArgument] == true {
-		return amqp.PreconditionFailed("deduplication in %s needs format level %d, because it is a stream: upgrade all brokers first",
-			describe(QueueKind, q.Vhost, q.Name), streamKeysLevel)
+		return amqp.PreconditionFailed("deduplication in %s needs format level %d, because it is a stream: %s",
+			describe(QueueKind, q.Vhost, q.Name), streamKeysLevel, LevelAdvice)
 	}
 	return nil
 }

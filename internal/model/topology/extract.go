@@ -89,7 +89,7 @@ func (s *State) Extract(selected Selection) (extracted *State, leftOut []*Queue)
 
 // extractLimitsAndParameters copies the limits and parameters of the extracted vhosts and users. It omits the
 // parameters that the brokers keep for their own work (IsHidden), such as moves. It also omits the parameter that
-// turns on the firehose (IsTracing), RabbitMQ's feed of copies of a vhost's messages.
+// turns on the firehose (IsTracing), RabbitMQ's feed of copies of a vhost's messages, and the hold of the format level.
 //
 // Each copied parameter loses its owner, the user with whose rights the parameter's link runs. Without an owner, a
 // restored link stays stopped. That is intended, because the original link may still be running.
@@ -101,7 +101,7 @@ func (s *State) extractLimitsAndParameters(selected Selection, do func(op)) {
 		}
 	}
 	for _, p := range s.parameters.All() {
-		if p.IsHidden() || p.IsTracing() {
+		if p.IsHidden() || p.IsTracing() || p.IsLevelHold() {
 			continue
 		}
 		if !p.IsGlobal() || selected.Vhost == "" {

@@ -120,8 +120,8 @@ var AwaitingFeatures = []string{
 }
 
 // IsLevelHeld reports whether an operator holds the format level: see parameters.HeldFormatLevel. A number below the
-// current level remains from an earlier upgrade, for example in imported definitions. Any other value holds the level,
-// because a rise can't be undone.
+// current level is outdated, as from a script for an earlier upgrade. Any other value holds the level, because a rise
+// can't be undone.
 func IsLevelHeld(s *State) bool {
 	value := s.parameters.Global(parameters.HeldFormatLevel)
 	if value == "" {
@@ -129,6 +129,22 @@ func IsLevelHeld(s *State) bool {
 	}
 	level, err := strconv.ParseUint(strings.Trim(value, `"`), 10, 64)
 	return err != nil || level >= s.formatLevel
+}
+
+// LevelAdvice ends an error about a format level that is too low, whether the level is held or waits for a broker.
+const LevelAdvice = "finish the upgrade first; mirrormq status says how"
+
+// checkLevel says why the cluster lacks a feature of the given format level, and what to do. It returns "" if the
+// cluster has that level.
+func checkLevel(s *State, feature string, level uint64) string {
+	switch {
+	case s.formatLevel >= level:
+		return ""
+	case IsLevelHeld(s):
+		return fmt.Sprintf("%s needs format level %d, and the cluster is held at level %d: run mirrormq upgrade finish first, "+
+			"which ends the way back to the former release", feature, level, s.formatLevel)
+	}
+	return fmt.Sprintf("%s needs format level %d, and the cluster has level %d: upgrade all brokers first", feature, level, s.formatLevel)
 }
 
 // NextFormatLevel returns the level that the cluster should have, given the highest one that all its brokers read. A

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
+	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
 func TestTheFormatLevelNeverFalls(t *testing.T) {
@@ -60,6 +61,19 @@ func TestAHoldKeepsTheLevel(t *testing.T) {
 		if got := NextFormatLevel(d.state, FormatLevel); got != c.want {
 			t.Errorf("with the hold %q, level %d is followed by %d, want %d", c.hold, c.level, got, c.want)
 		}
+	}
+}
+
+func TestARefusalBelowALevelSaysWhatKeepsTheLevel(t *testing.T) {
+	for hold, want := range map[string]string{
+		"":  "needs format level 8, and the cluster has level 7: upgrade all brokers first",
+		"7": "needs format level 8, and the cluster is held at level 7: run mirrormq upgrade finish",
+	} {
+		d := newDriver(t)
+		d.do(AppendRaiseFormatLevel(nil, 7))
+		d.do(AppendPutParameter(nil, parameters.Parameter{Name: parameters.HeldFormatLevel, Value: hold}))
+		testsupport.ExpectText(t, "a policy's refusal", CheckQuorumSetting(d.state, amqp.Table{"ack-quorum": "all"}), want)
+		testsupport.ExpectText(t, "an override's refusal", CheckOverridesLevel(d.state), want)
 	}
 }
 

@@ -3,7 +3,6 @@ package topology
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/policies"
@@ -44,11 +43,7 @@ func CheckOverrides(s *State, q *Queue, change policies.Overrides) string {
 
 // CheckOverridesLevel says why no queue can have overrides yet, or returns "".
 func CheckOverridesLevel(s *State) string {
-	if s.formatLevel >= OverridesLevel {
-		return ""
-	}
-	return fmt.Sprintf("overriding or pausing a queue needs format level %d, and the cluster has level %d: finish its upgrade first",
-		OverridesLevel, s.formatLevel)
+	return checkLevel(s, "overriding or pausing a queue", OverridesLevel)
 }
 
 type changeOverrides struct {

@@ -36,7 +36,7 @@ func TestAStreamDeduplicatesFromLevel8On(t *testing.T) {
 	wantRefusal(t, "level 8", CheckQueueLevel(q, 8), 0, false, "")
 	wantRefusal(t, "a plain stream at level 7", CheckQueueLevel(streamWith(nil), 7), 0, false, "")
 	wantRefusal(t, "level 7", CheckQueueLevel(q, 7), 406, false,
-		"PRECONDITION_FAILED - deduplication in queue 's' in vhost '/' needs format level 8, because it is a stream: upgrade all brokers first")
+		"PRECONDITION_FAILED - deduplication in queue 's' in vhost '/' needs format level 8, because it is a stream: finish the upgrade first; mirrormq status says how")
 }
 
 func TestOtherQueuesStillIgnoreTheArgumentsOfStreams(t *testing.T) {

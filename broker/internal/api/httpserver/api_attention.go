@@ -28,6 +28,7 @@ func (s *summaryHandlers) attention(w http.ResponseWriter, r *http.Request, args
 		found = append(found, sampling.ClockAttention(cluster.Brokers)...)
 		found = append(found, sampling.StandbyAttention(cluster.Standbys)...)
 		found = append(found, sampling.ZoneAttention(cluster.ZoneRisks)...)
+		found = append(found, sampling.UpgradeAttention(cluster.Upgrade)...)
 	}
 	writeJSON(w, found)
 }

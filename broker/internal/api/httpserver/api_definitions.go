@@ -8,12 +8,14 @@ import (
 	"maps"
 	"mime/multipart"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/mirrormq/mirrormq/broker/internal/jobs/definitions"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/parameters"
 	"github.com/mirrormq/mirrormq/internal/model/topology"
 	"github.com/mirrormq/mirrormq/internal/text/savedtext"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
@@ -210,7 +212,8 @@ func (s *definitionHandlers) exportAccess(d *exportFile) {
 	}
 	d.Permissions = views(read(s.topology, allPermissions), newPermissionView)
 	d.TopicPermissions = views(read(s.topology, allTopicPermissions), newTopicPermissionView)
-	d.GlobalParameters = views(s.parameterAPI.keptGlobalParameters(), newGlobalParameterView)
+	globals := slices.DeleteFunc(s.parameterAPI.keptGlobalParameters(), func(p parameters.Parameter) bool { return p.IsLevelHold() })
+	d.GlobalParameters = views(globals, newGlobalParameterView)
 }
 
 // requestedDefinitions reads the file of an import. If it is invalid, it answers the request, and returns nil.

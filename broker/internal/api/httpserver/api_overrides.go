@@ -101,11 +101,11 @@ func (s *overrideHandlers) overridesOp(vhost, name string, change policies.Overr
 	if q == nil {
 		return nil, nil, apitypes.ErrNotFound
 	}
-	if problem := read(s.topology, func(state *topology.State) string { return topology.CheckOverrides(state, q, change) }); problem != "" {
-		return nil, nil, apitypes.Invalid("%s", problem)
-	}
 	if problem := read(s.topology, topology.CheckOverridesLevel); problem != "" {
 		return nil, nil, apitypes.Refused("%s", problem)
+	}
+	if problem := read(s.topology, func(state *topology.State) string { return topology.CheckOverrides(state, q, change) }); problem != "" {
+		return nil, nil, apitypes.Invalid("%s", problem)
 	}
 	ops, err = topology.AppendChangeOverrides(nil, q.ID, change)
 	return q, ops, err

@@ -1,7 +1,6 @@
 package httpserver
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -139,8 +138,14 @@ func (at policyPath) requested(w http.ResponseWriter, r *http.Request) (p polici
 
 // policyOps validates a policy, gives it the current rules, and returns the op that stores it.
 func policyOps(t Topology, p *policies.Policy) ([]byte, error) {
-	keeps := read(t, func(now *topology.State) string { return topology.CheckQuorumSetting(now, p.Definition) })
-	if problem := cmp.Or(policies.Check(p), keeps); problem != "" {
+	if problem := policies.Check(p); problem != "" {
+		return nil, apitypes.Invalid("%s", invalid(problem))
+	}
+	switch problem := read(t, func(now *topology.State) string { return topology.CheckQuorumSetting(now, p.Definition) }); {
+	case problem == "":
+	case read(t, (*topology.State).FormatLevel) < topology.QuorumPolicyLevel: // The policy itself is valid.
+		return nil, apitypes.Refused("%s", problem)
+	default:
 		return nil, apitypes.Invalid("%s", invalid(problem))
 	}
 	p.Revise()

@@ -103,3 +103,23 @@ func TestBrokersThatAreNotWellNeedAttention(t *testing.T) {
 		t.Errorf("got the cases %q, want %q", got, want)
 	}
 }
+
+func TestAHeldLevelNeedsAttentionOnceAllBrokersCouldGoOn(t *testing.T) {
+	features := []string{"encryption"}
+	for _, c := range []struct {
+		upgrade apitypes.Upgrade
+		want    bool
+	}{
+		{apitypes.Upgrade{Held: true, Features: features}, true},
+		{apitypes.Upgrade{Held: true, Features: features, Brokers: []string{"b2"}}, false},
+		{apitypes.Upgrade{Held: true}, false}, // The hold is for the next upgrade.
+		{apitypes.Upgrade{Features: features}, false},
+	} {
+		f := newFake()
+		f.cluster.Upgrade = &c.upgrade
+		found := get[[]apitypes.Attention](t, newServer(f), "/api/attention")
+		if got := len(found) == 1 && found[0].Reason == apitypes.ReasonLevelHeld && found[0].Cases != nil; got != c.want {
+			t.Errorf("%+v has the findings %+v, want level_held: %v", c.upgrade, found, c.want)
+		}
+	}
+}

@@ -286,3 +286,14 @@ func StandbyAttention(standbys []apitypes.Standby) []apitypes.Attention {
 	}
 	return []apitypes.Attention{a}
 }
+
+// UpgradeAttention returns the finding for an upgrade that only waits for the end of its hold, or nil. The argument may be nil.
+func UpgradeAttention(u *apitypes.Upgrade) []apitypes.Attention {
+	if u == nil || !u.Held || len(u.Features) == 0 || len(u.Brokers) > 0 {
+		return nil
+	}
+	return []apitypes.Attention{{
+		Reason: apitypes.ReasonLevelHeld, Count: 1, Cases: []apitypes.Case{},
+		Advice: "Once you are sure of the new release, run mirrormq upgrade finish. That ends the way back. mirrormq status lists the features that wait.",
+	}}
+}

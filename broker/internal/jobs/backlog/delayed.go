@@ -108,8 +108,8 @@ func (s *Store) delayEnd(q *topology.Queue, cancel bool) (queue.DelayEnd, error)
 	case s.Metadata.FormatLevel() >= topology.LimitRuleLevel:
 		return queue.ReleaseIfRoom, nil
 	case settings.MayDiscardNew():
-		return 0, apitypes.Refused("queue '%s' has %s, so a release could discard messages until all brokers are upgraded to format level %d",
-			q.Name, queueargs.DescribeLimits(settings), topology.LimitRuleLevel)
+		return 0, apitypes.Refused("queue '%s' has %s, so a release could discard messages below format level %d: %s",
+			q.Name, queueargs.DescribeLimits(settings), topology.LimitRuleLevel, topology.LevelAdvice)
 	}
 	return queue.ReleaseAll, nil
 }

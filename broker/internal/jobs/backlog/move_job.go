@@ -163,8 +163,8 @@ func (j *moveJob) limitRule(to *topology.Queue) (queue.LimitRule, error) {
 		return queue.RefuseIfFull, nil
 	}
 	if s := queueargs.Settings(to); s.MayDiscardNew() {
-		return 0, fmt.Errorf("queue '%s' has %s, and could discard messages until all brokers are upgraded to format level %d",
-			to.Name, queueargs.DescribeLimits(s), topology.LimitRuleLevel)
+		return 0, fmt.Errorf("queue '%s' has %s, and could discard messages below format level %d: %s",
+			to.Name, queueargs.DescribeLimits(s), topology.LimitRuleLevel, topology.LevelAdvice)
 	}
 	return queue.OverflowAsSet, nil
 }

@@ -179,3 +179,14 @@ func TestPlanFindsALimitThatOnlyTheRevisedPolicyGives(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanLeavesTheHoldOfTheFormatLevelAlone(t *testing.T) {
+	hold := func(level string) []byte {
+		return topology.AppendPutParameter(nil, parameters.Parameter{Name: parameters.HeldFormatLevel, Value: level})
+	}
+	for _, now := range [][]byte{nil, hold("8")} {
+		if p := compare(withUsers(t, hold("7")), withUsers(t, now), users.Guest); len(p.rules.parameters) > 0 || p.err() != nil {
+			t.Errorf("the plan has the parameters %v and the error %v, want neither", p.rules.parameters, p.err())
+		}
+	}
+}

@@ -81,8 +81,8 @@ func checkLevel(one *room, r *backupfile.Reader, now *topology.State) error {
 	if now.FormatLevel() >= topology.LimitRuleLevel || r.Head.Messages == 0 || !one.settings.DropsHead() {
 		return nil
 	}
-	return apitypes.Refused("nothing was changed, since queue %q in vhost %q has %s, and could drop messages below format level %d: start all brokers with this release first",
-		one.of.Name, one.of.Vhost, queueargs.DescribeLimits(one.settings), topology.LimitRuleLevel)
+	return apitypes.Refused("nothing was changed, since queue %q in vhost %q has %s, and could drop messages below format level %d: %s",
+		one.of.Name, one.of.Vhost, queueargs.DescribeLimits(one.settings), topology.LimitRuleLevel, topology.LevelAdvice)
 }
 
 // checkOnlyQueue refuses a backup of one queue whose messages are too many. The backup's head has only the total of all

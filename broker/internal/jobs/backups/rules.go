@@ -46,7 +46,9 @@ func (p *plan) compareRules(wanted, now *topology.State, by string) {
 	for i := range existing {
 		existing[i].Owner = "" // A backup holds no owners.
 	}
-	p.rules.parameters = missing(p, wanted.Parameters().All(), existing, func(one parameters.Parameter) string {
+	// A backup of release 0.7.0 may have the hold.
+	saved := slices.DeleteFunc(wanted.Parameters().All(), func(one parameters.Parameter) bool { return one.IsLevelHold() })
+	p.rules.parameters = missing(p, saved, existing, func(one parameters.Parameter) string {
 		return fmt.Sprintf("parameter %q has a different value", one.Name)
 	})
 	p.rules.topics = missing(p, wanted.Users().TopicPermissions(), now.Users().TopicPermissions(), func(one users.TopicPermission) string {

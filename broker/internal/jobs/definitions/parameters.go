@@ -41,6 +41,10 @@ func (p *plan) planParameters(d *File) error {
 			p.skip(at, "a migration is not a definition")
 			return nil
 		}
+		if one.IsLevelHold() {
+			p.skip(at, "the hold of the format level is not a definition: use mirrormq upgrade hold")
+			return nil
+		}
 		if problem := links.CheckNotHidden(one); problem != "" {
 			p.skip(at, problem)
 			return nil

@@ -41,8 +41,8 @@ func (c *Config) awaitsUpgrade(limits machine.Settings) string {
 	if !limits.DropsHead() || c.limitRule(false) != machine.OverflowAsSet {
 		return ""
 	}
-	return fmt.Sprintf("the queue has %s, and could drop messages until all brokers are upgraded to format level %d",
-		queueargs.DescribeLimits(limits), topology.LimitRuleLevel)
+	return fmt.Sprintf("the queue has %s, and could drop messages below format level %d: %s",
+		queueargs.DescribeLimits(limits), topology.LimitRuleLevel, topology.LevelAdvice)
 }
 
 func isLimited(s machine.Settings) bool { return s.LimitsLength || s.LimitsBytes || s.ExpiresAtOnce() }

@@ -106,7 +106,7 @@ func (r *remnant) rescue(ctx context.Context) error {
 	var level uint64
 	r.topology.View(func(s *topology.State) { level = s.FormatLevel() })
 	if level < topology.LimitRuleLevel {
-		return errors.New("the messages wait until all brokers are upgraded")
+		return errors.New("the messages wait until the upgrade is finished")
 	}
 	backlog, err := r.group.Moves.Backlog(ctx, r.info.ID, r.info.Epoch)
 	if err != nil {

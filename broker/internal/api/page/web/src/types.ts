@@ -50,6 +50,7 @@ export type Attention =
   | "mqtt_limit"
   | "standby_lags"
   | "wrong_clock"
+  | "level_held"
   | "zone_risk";
 
 /** Case is a queue, a consumer, an exchange or a zone that needs attention. */

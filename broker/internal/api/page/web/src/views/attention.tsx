@@ -34,6 +34,7 @@ const reasons: Record<Attention, [text: string, tone: Tone, why: string]> = {
   mqtt_limit: ["MQTT limit", "bad", "MQTT's sessions or retained messages use at least 90 % of their limit"],
   standby_lags: ["standby lags", "warn", "A promotion would lose more than a minute of messages"],
   wrong_clock: ["wrong clock", "warn", "A broker's clock differs from the others'"],
+  level_held: ["upgrade held", "warn", "All brokers are upgraded, but the format level is held"],
   zone_risk: ["depends on a zone", "warn", "The loss of one zone would stop a group"],
 };
 
@@ -246,7 +247,7 @@ function Row({ finding, ofQueue }: { finding: Finding; ofQueue?: boolean }) {
         {cases.map((c) => c.mqtt_limit && <NearLimit key={c.mqtt_limit.name} of={c.mqtt_limit} />)}
         {!story &&
           reason !== "mqtt_limit" &&
-          (ofQueue ? `${reasons[reason]?.[2] ?? reason}. ` : <Names finding={finding} />)}
+          (ofQueue || cases.length === 0 ? `${reasons[reason]?.[2] ?? reason}. ` : <Names finding={finding} />)}
         <span class="muted advice">{advice}</span>
       </div>
     </li>
