@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/argflags"
+	"github.com/mirrormq/mirrormq/cli/internal/brokerurl"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/handover"
@@ -159,13 +160,19 @@ func consume(c *cli.Context, queue string) error {
 		}
 		bar := ui.StartProgress(c.App.ErrWriter, drawn, ui.MessagesLine(k.count, &k.passed))
 		k.warn = ui.StatusPrinter(c.App.ErrWriter)
+		pause := &pauseWatch{brokers: brokerurl.InUse(c), vhost: cmp.Or(c.String("vhost"), "/"), queue: queue, warn: k.warn}
+		stopWatching := pause.start(c.Context, &k.passed)
 		err := k.run(c.Context, func(failed func(error)) sink {
 			if k.executes {
 				return newRunner(c, queue, k.format, bar, failed)
 			}
 			return newPrinter(c, k.format, k.mode, failed)
 		})
+		stopWatching()
 		bar.Stop()
+		if exit.HasCode(err, exit.Timeout) {
+			pause.look(c.Context)
+		}
 		if !c.Bool("quiet") && (err == nil || k.passed.Load() > 0) {
 			_, _ = fmt.Fprintln(c.App.ErrWriter, k.summary())
 		}

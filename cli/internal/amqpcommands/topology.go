@@ -184,12 +184,14 @@ func bind(c *cli.Context, verb string, exchange, queue bindFunc) error {
 		call, kind = exchange, "exchange"
 	}
 	return withSession(c, func(s *session) error {
-		if verb == unbound {
-			if err := confirmUnbinding(c, s.vhost, args[0], kind, args[1]); err != nil {
-				return err
-			}
+		change := func() error { return call(s.Channel, args[1], c.String("routing-key"), args[0], false, table) }
+		var err error
+		if verb != unbound {
+			err = change()
+		} else if err = confirmUnbinding(c, s.vhost, args[0], kind, args[1]); err == nil {
+			err = unbindTelling(c, s, args[0], change)
 		}
-		if err := call(s.Channel, args[1], c.String("routing-key"), args[0], false, table); err != nil {
+		if err != nil {
 			return err
 		}
 		arguments, types := amqpjson.API.AppendValue(nil, table), amqpjson.API.AppendTypes(nil, table)
@@ -207,9 +209,12 @@ func PurgeCommand() *cli.Command {
 
 Examples:
    mirrormq purge orders`,
-		Flags: amqpFlags(jsonFlag()),
+		Flags: amqpFlags(consent.YesFlag(), jsonFlag()),
 		Action: cmdline.WithArgument("a queue", func(c *cli.Context, name string) error {
 			return withSession(c, func(s *session) error {
+				if err := confirmPurge(c, s, name); err != nil {
+					return err
+				}
 				n, err := s.QueuePurge(name, false)
 				if err != nil {
 					return withListHint(err)
@@ -267,16 +272,27 @@ func exists(s *session, passive func(*amqp091.Channel) error) error {
 	return ch.Close()
 }
 
+func inspectQueue(s *session, name string) (q amqp091.Queue, err error) {
+	err = exists(s, func(ch *amqp091.Channel) (err error) {
+		q, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
+		return err
+	})
+	return q, err
+}
+
+func inspectExchange(s *session, name string) error {
+	return exists(s, func(ch *amqp091.Channel) error {
+		return ch.ExchangeDeclarePassive(name, "direct", false, false, false, false, nil)
+	})
+}
+
 func deleteQueue(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
-		err := exists(s, func(ch *amqp091.Channel) error {
-			_, err := ch.QueueDeclarePassive(name, false, false, false, false, nil)
-			return err
-		})
+		q, err := inspectQueue(s, name)
 		if gone, err := missing(c, err, dropResult{name, s.vhost, 0}); gone || err != nil {
 			return err
 		}
-		if err := confirmQueueDeletion(c, s.vhost, name); err != nil {
+		if err := confirmQueueDeletion(c, s, q); err != nil {
 			return err
 		}
 		before := &apitypes.Queue{}
@@ -299,16 +315,13 @@ func deleteQueue(c *cli.Context, name string) error {
 
 func deleteExchange(c *cli.Context, name string) error {
 	return withSession(c, func(s *session) error {
-		err := exists(s, func(ch *amqp091.Channel) error {
-			return ch.ExchangeDeclarePassive(name, "direct", false, false, false, false, nil)
-		})
-		if gone, err := missing(c, err, nameResult{name, s.vhost}); gone || err != nil {
-			return err
-		}
-		if err := confirmExchangeDeletion(c, s.vhost, name); err != nil {
+		if gone, err := missing(c, inspectExchange(s, name), nameResult{name, s.vhost}); gone || err != nil {
 			return err
 		}
 		held := heldBy(s, name)
+		if err := confirmExchangeDeletion(c, s, name, held); err != nil {
+			return err
+		}
 		if err := s.ExchangeDelete(name, c.Bool("if-unused"), false); err != nil {
 			return err
 		}
@@ -325,11 +338,7 @@ func heldBy(s *session, exchange string) int {
 	if len(name) > math.MaxUint8 {
 		return 0
 	}
-	var q amqp091.Queue
-	_ = exists(s, func(ch *amqp091.Channel) (err error) { // Most exchanges have no such queue.
-		q, err = ch.QueueDeclarePassive(name, false, false, false, false, nil)
-		return err
-	})
+	q, _ := inspectQueue(s, name) // Most exchanges have no such queue.
 	return q.Messages
 }
 

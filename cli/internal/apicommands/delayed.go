@@ -11,6 +11,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
 	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -26,14 +27,14 @@ func DelayedCommand() *cli.Command {
 			&cli.StringFlag{Name: "match", Usage: "only messages with this `TEXT` in their body, header values, text properties, routing key or exchange"},
 		)...)
 	}
-	ending := func(verb, done, usage string) *cli.Command {
+	ending := func(verb, done, usage string, more ...cli.Flag) *cli.Command {
 		return &cli.Command{
 			Name: verb, Usage: usage, ArgsUsage: "QUEUE",
 			Description: "Examples:\n   mirrormq delayed " + verb + " reminders --match order-17\n   mirrormq delayed " + verb + " reminders --all",
-			Flags: flags(
+			Flags: flags(append(more,
 				&cli.StringSliceFlag{Name: "id", Usage: "the message with this `ID` from the list; can be repeated"},
 				&cli.BoolFlag{Name: "all", Usage: "all delayed messages of the queue"},
-			),
+			)...),
 			Action: cmdline.WithArgument("a queue", func(c *cli.Context, queue string) error {
 				return endDelays(c, queue, verb, done)
 			}),
@@ -46,7 +47,8 @@ func DelayedCommand() *cli.Command {
 			Flags:       flags(&cli.IntFlag{Name: "count", Aliases: []string{"n"}, Value: 50, Usage: "at most `N` messages"}),
 			Action:      cmdline.WithArgument("a queue", listDelayed),
 		},
-		ending("cancel", "cancelled", "delete delayed messages"), ending("release", "released", "make delayed messages ready now"),
+		ending("cancel", "cancelled", "delete delayed messages", consent.YesFlag()),
+		ending("release", "released", "make delayed messages ready now"),
 	}}
 }
 
@@ -54,21 +56,47 @@ func noSuchQueue(c *cli.Context, err error) error {
 	return exit.IfNotFound(err, delayedHint, "there is no queue %q in vhost %q", c.Args().First(), c.String("vhost"))
 }
 
-func listDelayed(c *cli.Context, queue string) error {
+// fetchDelayed returns the first delayed messages that fit --match, and reports whether there may be more.
+func fetchDelayed(c *cli.Context, queue string, count int) (_ []apitypes.BrowsedMessage, more bool, _ error) {
 	path := api.QueuePath(c.String("vhost"), queue) + "/delayed?"
-	count, list, next := c.Int("count"), []apitypes.BrowsedMessage{}, new(string)
-	if count < 1 {
-		return exit.Usagef("--count %d: must be at least 1", count)
-	}
+	list, next := []apitypes.BrowsedMessage{}, new(string)
 	for next != nil && len(list) < count {
 		var page apitypes.Browsed
 		query := url.Values{"match": {c.String("match")}, "after": {*next}, "count": {strconv.Itoa(min(count-len(list), 1000))}}
 		if err := api.Call(c, http.MethodGet, path+query.Encode(), nil, &page); err != nil {
-			return noSuchQueue(c, err)
+			return nil, false, noSuchQueue(c, err)
 		}
 		list, next = append(list, page.Messages...), page.Next
 	}
-	if next != nil {
+	return list, next != nil, nil
+}
+
+// maxCounted bounds the messages that confirmCancel fetches to count them.
+const maxCounted = 1000
+
+// confirmCancel asks with the number of the messages that --all or --match selects.
+func confirmCancel(c *cli.Context, queue string) error {
+	list, more, err := fetchDelayed(c, queue, maxCounted)
+	if err != nil || len(list) == 0 {
+		return err
+	}
+	messages := ui.Plural(len(list), "delayed message")
+	if more {
+		messages = "at least " + messages
+	}
+	return consent.Confirm(c, "Delete %s of queue %q? [y/N] ", messages, queue)
+}
+
+func listDelayed(c *cli.Context, queue string) error {
+	count := c.Int("count")
+	if count < 1 {
+		return exit.Usagef("--count %d: must be at least 1", count)
+	}
+	list, more, err := fetchDelayed(c, queue, count)
+	if err != nil {
+		return err
+	}
+	if more {
 		defer ui.Say(c, "there may be more; raise --count to see them")
 	}
 	header := []string{"ID", "DUE-IN", "ROUTING-KEY", "BODY"}
@@ -90,10 +118,14 @@ func endDelays(c *cli.Context, queue, verb, done string) error {
 	if !request.SelectsOneWay() {
 		return exit.Usagef("choose the messages with exactly one of --id, --match and --all")
 	}
+	var err error
 	if verb == "release" {
-		if err := checkTargetsAreSafe(c, queue); err != nil {
-			return err
-		}
+		err = checkTargetsAreSafe(c, queue)
+	} else if len(request.IDs) == 0 && consent.WouldAsk(c) {
+		err = confirmCancel(c, queue)
+	}
+	if err != nil {
+		return err
 	}
 	var total uint64
 	var limits string // of a queue that has no room

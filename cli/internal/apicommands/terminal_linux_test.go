@@ -40,12 +40,16 @@ func TestTheListOfQueuesFitsTheTerminal(t *testing.T) {
 
 func TestATerminalAsksBeforeADeletionTakesMoreWithIt(t *testing.T) {
 	run := startShell(t)
-	for _, line := range []string{"publish --declare q x --count 5", "exchange declare x --auto-delete", "bind x q --routing-key a/b"} {
+	for _, line := range []string{"publish --declare q x --count 5", "exchange declare x --auto-delete", "bind x q --routing-key a/b",
+		"publish --declare later x --count 3 --delay 1h"} {
 		run(line).Want(t, exit.OK)
 	}
 	for command, want := range map[string]string{
 		"queue delete q":               `deletes queue "q" with its 5 messages`,
 		"unbind x q --routing-key a/b": `exchange "x" loses its last binding`,
+		"purge q":                      `deletes 5 waiting messages in queue "q"`,
+		"purge later":                  `deletes 3 waiting messages in queue "later"`,
+		"delayed cancel later --all":   `Delete 3 delayed messages of queue "later"?`,
 	} {
 		if text := clitest.OnTerminal(t, `"$0" `+command+`; echo code $?`, "n\n"); !strings.Contains(text, want) || !strings.Contains(text, "code 130") {
 			t.Errorf("%s printed %q, want %q and the exit code 130", command, text, want)
@@ -53,4 +57,21 @@ func TestATerminalAsksBeforeADeletionTakesMoreWithIt(t *testing.T) {
 	}
 	run("exchange declare x --passive").Want(t, exit.OK)
 	run("queue delete q").Want(t, exit.OK, "with 5 messages")
+	if text := clitest.OnTerminal(t, `"$0" purge later --yes`, ""); !strings.Contains(text, "3 messages dropped") {
+		t.Errorf("purge --yes printed %q, want 3 dropped messages", text)
+	}
+}
+
+func TestATerminalAsksAUserWhoMayNotUseTheAPI(t *testing.T) {
+	run := startShell(t)
+	run("publish --declare q x --count 5").Want(t, exit.OK)
+	actAsApplication(t)
+	for _, command := range []string{"purge q", "queue delete q"} {
+		if text := clitest.OnTerminal(t, `"$0" `+command+`; echo code $?`, "n\n"); !strings.Contains(text, "5 waiting messages") || !strings.Contains(text, "code 130") {
+			t.Errorf("%s printed %q, want 5 messages and the exit code 130", command, text)
+		}
+	}
+	if text := clitest.OnTerminal(t, `"$0" purge q`, "y\n"); !strings.Contains(text, "5 messages dropped") {
+		t.Errorf("purge printed %q, want 5 dropped messages", text)
+	}
 }

@@ -21,9 +21,9 @@ import (
 // maxWarnings is how many consequences of a change get a line.
 const maxWarnings = 20
 
-// DryRun asks the broker what a request would do. The body may be nil. The result is empty if the broker has no dry
+// dryRun asks the broker what a request would do. The body may be nil. The result is empty if the broker has no dry
 // runs, or would refuse the request: the request itself reports that better.
-func DryRun(ctx context.Context, c *cli.Context, a *api.Client, method, path string, body []byte) (found apitypes.DryRun, _ error) {
+func dryRun(ctx context.Context, c *cli.Context, a *api.Client, method, path string, body []byte) (found apitypes.DryRun, _ error) {
 	err := a.DoRaw(ctx, method, "dry-run/"+path, bytes.NewReader(body), &found)
 	if err == nil || errors.Is(err, api.ErrNoSuchMethod) {
 		return found, nil
@@ -38,10 +38,10 @@ func DryRun(ctx context.Context, c *cli.Context, a *api.Client, method, path str
 	return found, nil
 }
 
-// Try is DryRun at the first of the command's brokers that answers. It needs the flag --timeout.
+// Try is dryRun at the first of the command's brokers that answers. It needs the flag --timeout.
 func Try(c *cli.Context, method, path string, body []byte) (found apitypes.DryRun, err error) {
 	err = api.With(c, func(ctx context.Context, a *api.Client) (err error) {
-		found, err = DryRun(ctx, c, a, method, path, body)
+		found, err = dryRun(ctx, c, a, method, path, body)
 		return err
 	})
 	return found, err
@@ -116,6 +116,8 @@ func describeLoss(l apitypes.Loss) string {
 		return fmt.Sprintf("%s may delete messages in %s, and the broker can't tell how many", subject, where)
 	case l.Cause == apitypes.LossDeleted:
 		return fmt.Sprintf("this deletes %s with its %s", where, ui.Plural(l.Messages, "message"))
+	case l.Cause == apitypes.LossPurged:
+		return fmt.Sprintf("this deletes %s in %s", ui.Plural(l.Discarded, "waiting message"), where)
 	}
 	verb := "deletes"
 	if l.DeadLetters {

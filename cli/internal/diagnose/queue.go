@@ -13,8 +13,13 @@ import (
 )
 
 // Queue returns what the HTTP API says of a queue, or nil. REQUIRES: the command has asked for its brokers.
-func Queue(c *cli.Context, vhost, name string) (found *apitypes.Queue) {
-	ask(c.Context, brokerurl.InUse(c), func(ctx context.Context, a *api.Client) (*Cause, bool) {
+func Queue(c *cli.Context, vhost, name string) *apitypes.Queue {
+	return QueueAt(c.Context, brokerurl.InUse(c), vhost, name)
+}
+
+// QueueAt is like Queue, with a context of its own.
+func QueueAt(ctx context.Context, brokers *brokerurl.List, vhost, name string) (found *apitypes.Queue) {
+	ask(ctx, brokers, func(ctx context.Context, a *api.Client) (*Cause, bool) {
 		if q := new(apitypes.Queue); a.Get(ctx, api.QueuePath(vhost, name), q) == nil {
 			found = q
 		}
