@@ -1,4 +1,4 @@
-// Starts three brokers for a test.
+// Starts brokers for a test.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -16,7 +16,15 @@ export async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-function serve(flags: { amqp?: string; http?: string }) {
+/** freeAddresses returns different addresses on which nothing listens. */
+export async function freeAddresses(n: number): Promise<string[]> {
+  const holders = Array.from({ length: n }, () => createServer());
+  const ports = await Promise.all(holders.map(listen));
+  await Promise.all(holders.map((server) => once(server.close(), "close")));
+  return ports.map((port) => `127.0.0.1:${port}`);
+}
+
+function serve(flags: Record<string, string | undefined>) {
   const origin = `http://${flags.http}`;
   const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
   const start = () => {
@@ -39,9 +47,7 @@ function serve(flags: { amqp?: string; http?: string }) {
 
 /** cluster starts three brokers, which end with the test. */
 export async function cluster(t: TestContext) {
-  const holders = Array.from({ length: 9 }, () => createServer());
-  const addresses = (await Promise.all(holders.map(listen))).map((port) => `127.0.0.1:${port}`);
-  await Promise.all(holders.map((server) => once(server.close(), "close")));
+  const addresses = await freeAddresses(9);
   const members = [0, 1, 2].map((i) => `b${i + 1}=${addresses[i]}`).join(",");
   const dir = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
   const brokers = [0, 1, 2].map((i) => {
@@ -61,4 +67,16 @@ export async function cluster(t: TestContext) {
   });
   for (const b of brokers) await b.ready();
   return brokers;
+}
+
+/** alone starts one broker, which ends with the test. The flags must name its HTTP address. */
+export async function alone(t: TestContext, flags: { http: string | undefined } & Record<string, string | undefined>) {
+  const data = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
+  const broker = serve({ data, amqp: "-", ...flags });
+  t.after(async () => {
+    await broker.kill();
+    await rm(data, { recursive: true });
+  });
+  await broker.ready();
+  return broker;
 }

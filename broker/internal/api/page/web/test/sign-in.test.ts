@@ -1,18 +1,14 @@
 // Signs in to the page through a real OpenID Connect provider.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, request, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import Provider from "oidc-provider";
-import { open, program, until } from "./browser";
+import { open, program } from "./browser";
+import { alone, binary } from "./cluster";
 
-const binary = process.env.MIRRORMQ ?? "";
 const options = program && binary ? {} : { skip: "this needs Chromium, and the mirrormq program in MIRRORMQ" };
 
 /** listen returns the server's origin. The host "localhost" makes it another site than 127.0.0.1. */
@@ -79,16 +75,7 @@ async function serve(t: TestContext, prefix: string): Promise<string> {
     "management.oauth_client_id": "page",
   };
   await once(holder.close(), "close");
-  const data = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
-  const flags = [`--data=${data}`, "--amqp=-", `--http=${new URL(origin).host}`, `--logins=${JSON.stringify(logins)}`];
-  const child = spawn(binary, ["serve", ...flags, `--http-path-prefix=${prefix}`], { stdio: "ignore" });
-  const ended = once(child, "exit");
-  t.after(async () => {
-    child.kill("SIGKILL");
-    await ended;
-    await rm(data, { recursive: true });
-  });
-  await until("the broker is ready", async () => (await fetch(`${origin}/readyz`)).ok);
+  await alone(t, { http: new URL(origin).host, logins: JSON.stringify(logins), "http-path-prefix": prefix });
   return root;
 }
 

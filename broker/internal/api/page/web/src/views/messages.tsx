@@ -146,7 +146,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
                 place={i + 1}
                 opened={eager && i === 0}
                 key={m.id}
-                message={m}
+                message={withText(m)}
                 whole={async () => {
                   // Fetch this message as the first one after the previous id.
                   const query = new URLSearchParams({
@@ -406,6 +406,20 @@ type View = (typeof views)[number];
 export function bytesOf(m: Pick<Message, "payload" | "payload_encoding">): Uint8Array {
   if (m.payload_encoding === "string") return new TextEncoder().encode(m.payload);
   return Uint8Array.from(atob(m.payload), (c) => c.charCodeAt(0));
+}
+
+/** stringStarts says where the text begins in an amqp-value section with a short or a long string. Its length precedes it. */
+const stringStarts: Record<string, number> = { "0,83,119,161": 5, "0,83,119,177": 8 };
+
+/** withText unwraps a body of AMQP 1.0 that is one string, as JMS sends its text. The API gives the encoded section. */
+function withText(m: Message): Message {
+  if (m.properties.type !== "amqp-1.0") return m;
+  const bytes = bytesOf(m);
+  const start = stringStarts[bytes.subarray(0, 4).join()];
+  if (!start) return m;
+  const length = bytes.subarray(4, start).reduce((sum, b) => sum * 256 + b, 0);
+  const payload = new TextDecoder().decode(bytes.subarray(start, start + length));
+  return { ...m, payload, payload_encoding: "string", payload_bytes: length };
 }
 
 /** hex prints bytes in lines of sixteen. */
