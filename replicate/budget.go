@@ -45,3 +45,21 @@ func (b *Budget) share(own int64) int64 {
 // because each lagging consumer would then read the evicted entries from disk. If the result is
 // true, call ForgetRecent again in a few seconds. If it is false, wait until Config.OnRecent is called.
 func (n *Node) ForgetRecent() (more bool) { return n.storage.ring.forget(n.applied.Index) }
+
+// ForgetUnneeded evicts the oldest entries from the Ring, up to the first one that somebody may still read. That is an
+// entry that is not applied, that a reachable mirror lacks, or that is live: the state machine still needs its payload.
+// The last feedNear bytes stay in any case, because this member may have to send them as the next leader.
+//
+// It takes O(1) time for each evicted entry, so the owner can call it after each Advance.
+func (n *Node) ForgetUnneeded(isLive func(index uint64) bool) {
+	var everywhere uint64 // looked up once an entry could go
+	n.storage.ring.dropWhile(feedNear, func(index uint64) bool {
+		if index > n.applied.Index || isLive(index) {
+			return false
+		}
+		if everywhere == 0 {
+			everywhere = n.contacts.lowestMatch()
+		}
+		return index <= everywhere
+	})
+}

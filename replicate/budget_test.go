@@ -105,3 +105,34 @@ func TestAReplacedLogGivesItsShareBack(t *testing.T) {
 		t.Errorf("the budget counts %d bytes and the ring holds %d, want 0 and 0", budget.held.Load(), r.Bytes())
 	}
 }
+
+func TestTheRingKeepsOnlyTheEntriesThatSomebodyNeeds(t *testing.T) {
+	const size, entries = feedNear / 4, 10
+	c := newCluster(t, 3, Config{})
+	leader, mirror := c.elect(t), c[1]
+	first := leader.node.Status().Last.Index + 1
+	for i := range entries {
+		propose(t, leader, string(make([]byte, size)))
+		if i < 3 {
+			c.exchange(t)
+		} else {
+			c.exchange(t, 1, 2)
+		}
+	}
+	expect := func(reason string, m *member, live, oldest uint64) {
+		t.Helper()
+		m.node.ForgetUnneeded(func(index uint64) bool { return index == live })
+		if ring := m.node.Ring(); ring.first != oldest || ring.budget.held.Load() != ring.Bytes() {
+			t.Errorf("%s: the ring begins at %d, want %d; it has %d bytes, and its budget counts %d",
+				reason, ring.first, oldest, ring.Bytes(), ring.budget.held.Load())
+		}
+	}
+	expect("an entry is live", leader, first+1, first+1)
+	expect("a mirror lacks entries", leader, 0, first+3)
+	expect("the newest entries stay", mirror, 0, first+entries-feedNear/size)
+	for range electionTick {
+		leader.node.Tick()
+		c.exchange(t, 1, 2)
+	}
+	expect("that mirror is unreachable", leader, 0, first+entries-feedNear/size)
+}

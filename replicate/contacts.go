@@ -1,6 +1,8 @@
 package replicate
 
 import (
+	"math"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
@@ -73,6 +75,20 @@ func (c *contacts) allHave(index uint64) bool {
 		}
 	})
 	return all
+}
+
+// lowestMatch returns the index up to which all reachable mirrors have the log. It has no limit without such mirrors.
+func (c *contacts) lowestMatch() uint64 {
+	lowest := uint64(math.MaxUint64)
+	if c.view.role != Leader {
+		return lowest
+	}
+	c.view.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id != c.view.id && c.isReachable(id) {
+			lowest = min(lowest, p.Match)
+		}
+	})
+	return lowest
 }
 
 // HoldsLease reports whether this leader holds a leader lease (Raft thesis, 6.4.1): a

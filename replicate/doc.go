@@ -67,8 +67,8 @@
 // # Recent entries
 //
 // The Ring caches the newest entries, so that mirrors, the state machine and readers need no disk
-// reads. The groups of a broker share a Budget. Applied entries are evicted after a few seconds
-// (ForgetRecent).
+// reads. The groups of a broker share a Budget. Applied entries are evicted once nobody needs them
+// (ForgetUnneeded), or after a few quiet seconds (ForgetRecent).
 //
 // # Elections
 //

@@ -119,6 +119,19 @@ func (r *Ring) forget(applied uint64) (more bool) {
 	return r.aboveIdle
 }
 
+// dropWhile evicts the oldest entries while they are unneeded, and at least "keep" bytes remain without them.
+func (r *Ring) dropWhile(keep int64, isUnneeded func(index uint64) bool) {
+	for r.first < r.next {
+		size := entrySize(r.entry(r.first))
+		if r.bytes.Load()-size < keep || !isUnneeded(r.first) {
+			return
+		}
+		r.drop(r.first)
+		r.first++
+		r.budget.held.Add(-size)
+	}
+}
+
 // Release drops all entries. The ring's owner calls Release when the owner stops.
 func (r *Ring) Release() {
 	r.oldBelow, r.appendedBytes = r.next, 0

@@ -207,6 +207,9 @@ func (g *Group) AfterRound() {
 	}
 	g.compaction.dropUnusedEntries()
 	g.compaction.freeSpace()
+	if g.config.Node != nil {
+		g.config.Node.ForgetUnneeded(g.Replica.State.Live)
+	}
 }
 
 // NextDue returns the group's earliest deadline, such as the end of a message's delay, or the expiry of a message or

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// recentBytes is the size of a group's cache of recent entries. The cache is large enough that the
+	// recentBytes limits a group's cache of recent entries. The cache is large enough that the
 	// broker never reads the disk for consumers that keep up. If the memory limit / recentShare is
-	// smaller, the cache has that size instead. The caches of all groups together use at most the
+	// smaller, the cache has that limit instead. The caches of all groups together use at most the
 	// size of one cache multiplied by recentGroups.
 	recentBytes  = 20 << 20
 	recentShare  = 16
