@@ -33,6 +33,7 @@ type Route struct {
 	basis       topology.Basis // the parts of the topology that the route depends on
 	delays      bool           // the exchange holds delayed messages
 	isOfMessage bool           // the route was computed for one message, and is not cached
+	isReused    bool           // the route counts in Router.reused
 	// mayOutliveName is set if a new queue may get the name of one of the route's queues, while the old queue's
 	// group still accepts publishes for it. A publish by an outdated route would then reach the old queue without an
 	// error. The connection's own exclusive queues don't count, because their client never means a later queue of the

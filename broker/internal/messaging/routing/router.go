@@ -19,7 +19,7 @@ import (
 const maxRoutes = 8192
 
 // fewRoutes is how many routes a connection may cache even if all caches together are over their
-// limit. routeBytes is the approximate size of a route, without its names and queues.
+// limit, or if it uses none of them again. routeBytes is the approximate size of a route, without its names and queues.
 const fewRoutes, routeBytes = 64, 400
 
 // Router owns a connection's cache of routes. A cached route has passed the checks that the exchange exists and that the
@@ -49,6 +49,9 @@ type Router struct {
 	counted int64             // bytes that this cache has added to Broker.Memory
 	// overBudget says that all caches together are too large, so the next publish empties this one.
 	overBudget bool
+	// reused counts the cached routes that a later publish has found. turnedAway counts the routes that were not cached,
+	// since reused last grew.
+	reused, turnedAway int
 
 	scratch []byte // the map key of the route that Find is looking for
 	queues  []*topology.Queue
@@ -87,7 +90,7 @@ func (rt *Router) Find(exchange, key []byte) (*Route, error) {
 }
 
 // catchUp handles the changes since the last publish. It empties the cache if the user's rights have changed, or if the
-// cache is too large.
+// cache is too large. It also does so if the cache is full of routes that don't come again, so that others get a chance.
 func (rt *Router) catchUp() {
 	// If the topology has changed, a queue's relocation may have taken a step. The relocation then waits until this
 	// connection has submitted the publishes that it routed before that step.
@@ -99,7 +102,7 @@ func (rt *Router) catchUp() {
 	if rt.Access.HasOwnRights() {
 		rt.Access.AgeGrants()
 	}
-	if rt.overBudget || rt.weight > maxRoutes || rt.rights != rt.Access.Version() {
+	if rt.overBudget || rt.weight > maxRoutes || rt.turnedAway > maxRoutes || rt.rights != rt.Access.Version() {
 		rt.empty()
 	}
 }
@@ -122,17 +125,27 @@ func (rt *Router) cached(exchange, key []byte) *Route {
 		rt.remove(r)
 		return nil
 	}
+	if !r.isReused {
+		r.isReused = true
+		rt.reused++
+		rt.turnedAway = 0
+	}
 	rt.last = r
 	return r
 }
 
-// add caches a route under the key in rt.scratch.
+// add caches a route under the key in rt.scratch, if the cache may grow. Each route that is used again earns room for
+// another one. So the cache stays small for routing keys that contain an id, and takes many recurring keys in a few passes.
 func (rt *Router) add(r *Route) {
+	rt.last = r
+	if len(rt.routes) >= fewRoutes+2*rt.reused {
+		rt.turnedAway++
+		return
+	}
 	if rt.routes == nil {
 		rt.routes = make(map[string]*Route)
 	}
 	rt.routes[string(rt.scratch)] = r
-	rt.last = r
 	weight, bytes := rt.costOf(r)
 	rt.weight += weight
 	rt.counted += bytes
@@ -143,6 +156,9 @@ func (rt *Router) add(r *Route) {
 // remove takes the route with the key in rt.scratch out of the map.
 func (rt *Router) remove(r *Route) {
 	delete(rt.routes, string(rt.scratch))
+	if r.isReused {
+		rt.reused--
+	}
 	weight, bytes := rt.costOf(r)
 	rt.weight -= weight
 	rt.counted -= bytes
@@ -160,6 +176,7 @@ func (rt *Router) empty() {
 	rt.Forget()
 	rt.routes, rt.last = nil, nil
 	rt.weight, rt.overBudget = 0, false
+	rt.reused, rt.turnedAway = 0, 0
 	rt.rights = rt.Access.Version()
 }
 

@@ -43,6 +43,30 @@ func BenchmarkRouteCache(b *testing.B) {
 	}
 }
 
+// findKeys publishes once with each key of a range.
+func findKeys(t *testing.T, rt *Router, first, end int) {
+	for key := first; key < end; key++ {
+		if _, err := rt.Find(nil, fmt.Append(nil, key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestOnlyRecurringKeysEnlargeTheCache(t *testing.T) {
+	const unique, recurring, passes = 5000, 2000, 10
+	rt := newRouter(newBroker(&fakes.Backend{Topology: topology.New()}))
+	findKeys(t, rt, 0, unique)
+	if len(rt.routes) > fewRoutes {
+		t.Errorf("%d routes of unique keys are cached, want at most %d", len(rt.routes), fewRoutes)
+	}
+	for range passes {
+		findKeys(t, rt, unique, unique+recurring)
+	}
+	if len(rt.routes) != recurring {
+		t.Errorf("%d routes are cached, want those of the %d recurring keys", len(rt.routes), recurring)
+	}
+}
+
 func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 	broker := newBroker(&fakes.Backend{Topology: topology.New()})
 	broker.Memory.Limit = 1000 * routeBytes
@@ -50,10 +74,8 @@ func TestRoutesOfAllConnectionsAreBounded(t *testing.T) {
 	for range 20 {
 		rt := newRouter(broker)
 		all = append(all, rt)
-		for key := range 500 {
-			if _, err := rt.Find(nil, fmt.Append(nil, key)); err != nil {
-				t.Fatal(err)
-			}
+		for range 5 {
+			findKeys(t, rt, 0, 500)
 		}
 	}
 	if n := broker.Memory.Used(); n > int64(1000+len(all)*2*fewRoutes)*routeBytes {
