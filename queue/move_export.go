@@ -70,9 +70,12 @@ func (mv Moving) HasClaims() (has bool) {
 // new group would not know of that, and would drop messages.
 func (mv Moving) HasInheritedRoom() bool { return mv.dq.extraRoom().messages > 0 }
 
+// delayedBytes is the least that a delayed message takes in the op HandOver.
+const delayedBytes = 3
+
 // StateBytes returns a lower bound for the size of a queue's op HandOver, which also sets the pause of a move. O(1).
 func StateBytes(m *Machine, id entry.QueueID) int64 {
-	const hashBytes, orderKeyBytes, delayedBytes, expiryBytes = 16, 8, 3, 2
+	const hashBytes, orderKeyBytes, expiryBytes = 16, 8, 2
 	q := m.queues.find(id)
 	if q == nil {
 		return 0

@@ -100,7 +100,9 @@ func (h *handOver) readDelayed() {
 	h.delayed = d
 	shift := in.shift / millisecond
 	id, when := uint64(0), int64(0)
-	for range in.uvarint() {
+	count := in.next().Count(delayedBytes)
+	d.messages = make([]movedDelay, 0, count)
+	for range count {
 		gap := in.atMost(d.last - id)
 		id += gap
 		when += decodeZigzag(in.uvarint())
@@ -179,25 +181,42 @@ func (h *handOver) takeContents(q *queueState, fx *Effects) {
 }
 
 // takeDelayed moves the records of the delayed messages from q.messages to q.delayed. Their entries keep their counts.
+// REQUIRES: findContents has found them all.
 func (h *handOver) takeDelayed(q *queueState) {
 	dl := &h.machine.delays
 	d := dl.newDelayed(q)
 	q.delayed, d.stamps = d, h.delayed.stamps
-	for _, moved := range h.delayed.messages {
-		r, _ := q.messages.get(moved.id)
-		q.messages.delete(moved.id)
+	rest := h.delayed.messages
+	take := func(id uint64, r record) {
+		moved := rest[0]
+		rest = rest[1:]
 		q.bytes -= uint64(r.size)
 		r.place = packPlace(r.index(), moved.deliveries)
 		message := delayedRecord{record: r, when: moved.when}
 		if !message.validIn(q) {
 			h.in.fail("priority of a delayed message")
 		}
-		details, _ := h.delayed.details.get(moved.id)
+		details, _ := h.delayed.details.get(id)
 		dl.noteCrowded(r.index(), r.offset)
-		d.addUnsorted(moved.id, message, details)
+		d.addUnsorted(id, message, details)
+	}
+	for len(rest) > 0 { // Deleting the ids one by one would shrink each chunk several times.
+		q.messages.deleteRange(rest[0].id, endOfRun(rest), take)
 	}
 	heap.Init(&d.earliest)
 	d.skipTo(h.delayed.last)
+}
+
+// endOfRun returns the last of the consecutive ids with which a list begins.
+func endOfRun(messages []movedDelay) uint64 {
+	last := messages[0].id
+	for _, m := range messages[1:] {
+		if m.id != last+1 {
+			break
+		}
+		last = m.id
+	}
+	return last
 }
 
 // restoreState reads the rest of the op, most of which has the form of a checkpoint.
