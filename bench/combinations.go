@@ -19,7 +19,7 @@ func scenarioFlagNames() (names []string) {
 	for _, flag := range scenarioFlags(nil) {
 		names = append(names, flag.Names()[0])
 	}
-	return append(names, "brokers", "connections", "patterns")
+	return append(names, "brokers", "delay", "connections", "patterns")
 }
 
 // uses reports whether one of scenarioFlagNames has an effect on the scenario.
@@ -34,6 +34,8 @@ func (s *Scenario) uses(flag string) bool {
 		return s.Connections > 0
 	case s.Distance > 0:
 		return false
+	case flag == "delay":
+		return true
 	case flag == "driver":
 		return !s.Patterns && !s.AMQP10 && s.MQTT == 0
 	case s.Patterns:

@@ -53,6 +53,7 @@ func compareCommand(binary string) *cli.Command {
 			&cli.StringFlag{Name: "against", Value: "rabbitmq", Usage: "comma-separated `LIST`: " + strings.Join(peerNames[1:], ", ") + ", NAME=PATH for another build of mirrormq, or NAME=URL[,URL…][,PID…] for a running broker"},
 			&cli.StringFlag{Name: "scenario", Value: "one-broker", Usage: "comma-separated `LIST` of the scenarios that the help lists"},
 			&cli.IntFlag{Name: "brokers", DefaultText: "the scenario's", Usage: "number of brokers in each cluster, such as 1 or 3"},
+			&cli.DurationFlag{Name: "delay", Usage: "put this round-trip time between the brokers; only builds of mirrormq take part"},
 			connectionsFlag(),
 			&cli.StringFlag{Name: "patterns", DefaultText: "all", Usage: "comma-separated `LIST` of rows of the scenario everyday, such as redeclare,quorum_redeclare"},
 			&cli.IntFlag{Name: "rounds", Value: 2, DefaultText: fmt.Sprintf("2, with --no-worse %d", report.RoundsToPass), Usage: "number of rounds (A B, B A, …); --no-worse adds more while a figure is undecided"},
@@ -172,6 +173,10 @@ func scenariosOf(c *cli.Context) ([]Named, error) {
 		}
 		if c.IsSet("brokers") {
 			s.Brokers = c.Int("brokers")
+		}
+		s.Delay = c.Duration("delay")
+		if s.Delay < 0 || (s.Delay > 0 && s.Brokers < 2) {
+			return nil, fmt.Errorf("bench: --delay needs a positive time, and several brokers in the scenario %s", s.Name)
 		}
 		if n := c.Int("connections"); n < 1 && c.IsSet("connections") {
 			return nil, fmt.Errorf("bench: --connections is %d, must be at least 1", n)

@@ -42,7 +42,7 @@ func newConsumer(r *run, id int, target Target, url string) (*consumer, error) {
 // connect opens the consumer's connection. REQUIRES: it has no open one.
 func (c *consumer) connect(url string) error {
 	ready := make(chan struct{}) // The first delivery may arrive before OpenConsumer returns.
-	in, err := c.run.Driver.OpenConsumer(url, c.run.source(c.id), c.run.Prefetch, func(d driver.Delivery) {
+	in, err := c.run.Driver.OpenConsumer(c.run.inVhost(url, c.id), c.run.source(c.id), c.run.Prefetch, func(d driver.Delivery) {
 		<-ready
 		c.onDelivery(d)
 	})

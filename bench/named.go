@@ -65,6 +65,14 @@ func queueScenarios() []Named {
 		vary("fan-out", "three brokers, every message to 5 queues through a fanout exchange", 3, func(s *Scenario) {
 			s.FanOut, s.Queues, s.Consumers = true, 5, 5
 		}),
+		vary("vhosts", "like the scenario \"typical\", in 20 vhosts with 3 publishers, 3 queues and 3 consumers each; only for mirrormq", 3, func(s *Scenario) {
+			typical(s)
+			s.HasVhosts, s.Topics, s.Queues, s.Consumers = true, 20, 60, 60
+		}),
+		vary("beside-flood", "three brokers, a queue with 200 messages a second, while the scenario \"cluster\" floods another", 3, func(s *Scenario) {
+			s.BesideFlood, s.Publishers, s.Consumers, s.Rate = true, 1, 1, 200
+			s.WarmUp = 25 * time.Second // The cluster parts the two queues meanwhile.
+		}),
 		vary("backlog", "one broker, 500,000 messages published before the first is consumed", 1, func(s *Scenario) {
 			s.Backlog, s.Count, s.WarmUp, s.Duration = true, 500_000, 0, 0
 		}),

@@ -96,9 +96,10 @@ func (p Peer) version(ctx context.Context) (string, error) {
 
 // supports reports whether the peer can run the scenario. The null broker supports neither backlog
 // nor failover scenarios. Brokers that were already running must not be killed, which excludes failover.
-// The patterns, topics and AMQP 1.0 need a complete AMQP broker. Only builds of mirrormq can be started far apart.
+// The patterns, topics and AMQP 1.0 need a complete AMQP broker. Only builds of mirrormq can be started far apart,
+// or get vhosts.
 func (p Peer) supports(s Scenario) bool {
-	if s.Distance > 0 {
+	if s.Distance > 0 || s.Delay > 0 || s.HasVhosts {
 		return p.isBuild()
 	}
 	if s.MQTT != 0 || p.onlyMQTT {
@@ -127,7 +128,10 @@ func (p Peer) use(ctx context.Context, dir string, s Named, do func(Target) erro
 		config = *p.mqtt
 	}
 	config.Dir, config.Stream = dir, s.Streams && p.driver == nil
-	return p.withBrokers(ctx, config, s.Brokers, s.Distance, func(c *launch.Cluster, target Target) error {
+	return p.withBrokers(ctx, config, s.Brokers, max(s.Distance, s.Delay), func(c *launch.Cluster, target Target) error {
+		if err := s.addVhosts(ctx, c.Brokers[0]); err != nil {
+			return err
+		}
 		if s.countsOutside {
 			target.outside = func(ctx context.Context) outsideCounts { return countOutside(ctx, c) }
 		}
@@ -259,10 +263,13 @@ func metric(text, name string) int64 {
 }
 
 // get fetches a URL as the user guest and returns the body.
-func get(ctx context.Context, url string) ([]byte, error) {
+func get(ctx context.Context, url string) ([]byte, error) { return call(ctx, http.MethodGet, url) }
+
+// call is like get, with any method.
+func call(ctx context.Context, method, url string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	request, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -277,8 +284,8 @@ func get(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("bench: GET %s: %s", url, response.Status)
+	if response.StatusCode != http.StatusOK && response.StatusCode != http.StatusCreated {
+		return nil, fmt.Errorf("bench: %s %s: %s", method, url, response.Status)
 	}
 	return body, nil
 }

@@ -58,7 +58,7 @@ func newPublisher(r *run, id int, target Target, url string) (*publisher, error)
 // connect opens the publisher's connection. REQUIRES: it has no open one, and no message awaits its confirm.
 func (p *publisher) connect(url string) error {
 	earlier := p.sent.Load() // Each connection counts its tags from 1.
-	out, err := p.run.Driver.OpenPublisher(url, p.run.route(int(p.id)), func(tag uint64, multiple, ack bool) {
+	out, err := p.run.Driver.OpenPublisher(p.run.inVhost(url, int(p.id)), p.run.route(int(p.id)), func(tag uint64, multiple, ack bool) {
 		p.onConfirm(earlier+tag, multiple, ack)
 	})
 	if err == nil {

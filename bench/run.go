@@ -154,9 +154,13 @@ func Run(ctx context.Context, target Target, scenario Scenario) (report.Report, 
 		result.Setup = r.describe(ctx, target, "")
 		return result, err
 	}
+	play := r.play
+	if r.BesideFlood {
+		play = r.playBesideFlood
+	}
 	var result report.Report
 	err = r.withQueues(ctx, target, func() error {
-		result, err = r.play(ctx, target)
+		result, err = play(ctx, target)
 		return err
 	})
 	if errors.Is(err, errLeftBehind) && result.Lost > 0 { // The messages may only be out of reach.
@@ -230,8 +234,11 @@ func (r *run) withQueues(ctx context.Context, target Target, do func() error) er
 
 func (r *run) administer(url string, do func(driver.Admin, driver.Topology) error) error {
 	parts := shares(r.topology())
+	if r.HasVhosts {
+		parts = r.byTopic(r.topology())
+	}
 	return each(len(parts), func(i int) error {
-		admin, err := r.Driver.OpenAdmin(url)
+		admin, err := r.Driver.OpenAdmin(r.inVhost(url, i))
 		if err != nil {
 			return err
 		}

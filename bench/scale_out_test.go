@@ -39,6 +39,7 @@ var (
 	scaleWindow   = flag.Int("window", 500, "a publisher's unconfirmed messages, and a consumer's prefetch")
 	scaleRate     = flag.Float64("rate", 0, "messages a second in all; 0 is as fast as possible")
 	scaleWarmUp   = flag.Duration("warm-up", 2*time.Second, "the time before measuring begins: once for each broker without the limit, and once with it")
+	scaleSettle   = flag.Duration("settle", time.Minute, "further time under the limit before measuring begins, in which the brokers can spread their queues")
 	scaleDuration = flag.Duration("duration", 10*time.Second, "the time to measure")
 )
 
@@ -163,7 +164,7 @@ func scaleScenario() Scenario {
 	s := throughput()
 	s.Queues, s.Publishers, s.Consumers = *scaleQueues, *scaleQueues, *scaleQueues
 	s.Window, s.Prefetch = *scaleWindow, *scaleWindow
-	s.WarmUp, s.Duration = *scaleWarmUp, *scaleDuration
+	s.WarmUp, s.Duration = *scaleWarmUp+*scaleSettle, *scaleDuration
 	s.Sizes = fixed(*scaleBody)
 	s.Rate = *scaleRate
 	return s

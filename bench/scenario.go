@@ -24,6 +24,10 @@ type Scenario struct {
 	// Topics, if it is above 0, makes that exchange a topic exchange. Publisher i and queue i then have topic i mod Topics,
 	// and a message reaches only its topic's queues. Each message has a routing key of its own, an id and a header.
 	Topics int `json:",omitempty"`
+	// HasVhosts gives each topic a vhost of its own. Compare creates those on the brokers that it starts.
+	HasVhosts bool `json:",omitempty"`
+	// BesideFlood makes the run flood a further queue meanwhile (flood.go).
+	BesideFlood bool `json:",omitempty"`
 	// Backlog makes the run publish all messages before the first consumer connects. Count must be set
 	// too.
 	Backlog bool
@@ -51,6 +55,8 @@ type Scenario struct {
 	// Distance is the round-trip time between the brokers. If it is set, the run counts the round trips of single
 	// steps (trips.go), and no other field applies. Compare starts its brokers that far apart.
 	Distance time.Duration `json:",omitempty"`
+	// Delay is like Distance, but the run measures what the other fields say.
+	Delay time.Duration `json:",omitempty"`
 	// Sizes gives the body sizes in bytes. Each must be at least MinimumSize.
 	Sizes Sizes
 	// Window is the maximum number of unconfirmed publishes per publisher.
@@ -145,6 +151,10 @@ func (s *Scenario) validate() error {
 		return errors.New("bench: the scenario everyday kills no broker: leave out --kill-after")
 	case s.AMQP10 && (s.KillAfter > 0 || s.QueueType == "stream"):
 		return errors.New("bench: the scenario amqp10 takes neither --kill-after nor --queue-type stream")
+	case (s.BesideFlood || s.HasVhosts) && s.KillAfter > 0:
+		return fmt.Errorf("bench: the scenario %s kills no broker: leave out --kill-after", s.Name)
+	case s.BesideFlood && (s.Count > 0 || s.Backlog):
+		return fmt.Errorf("bench: the scenario %s needs a duration: leave out --count and --fill-first", s.Name)
 	case s.Topics > 0 && (!s.FanOut || s.Queues%s.Topics != 0):
 		return fmt.Errorf("bench: the scenario %s needs its exchange, and a multiple of %d queues", s.Name, s.Topics)
 	case s.Connections > 0: // idle scenarios have no publishers or consumers to check

@@ -34,6 +34,7 @@ var Figures = []Figure{
 	{"confirmed/s", "confirmed_rate", func(r Report) float64 { return concurrentRate(r, r.Confirmed) }, "%.0f"},
 	{"consumed/s", "consumed_rate", func(r Report) float64 { return concurrentRate(r, r.Consumed) }, "%.0f"},
 	{"fill msgs/s", "fill_rate", func(r Report) float64 { return positiveOrUnknown(r.FillRate()) }, "%.0f"},
+	{"flood msgs/s", "flood_rate", func(r Report) float64 { return positiveOrUnknown(r.FloodRate) }, "%.0f"},
 	{"broker CPU µs/msg", "cpu_us", func(r Report) float64 { return positiveOrUnknown(microseconds(r.CPUPerMessage())) }, "%.1f"},
 	{"thread switches/msg", "switches", Report.switchesPerMessage, "%.2f"},
 	{"broker CPU, cores", "cores", func(r Report) float64 { return positiveOrUnknown(r.BrokerCPU.Seconds() / r.Measured.Seconds()) }, "%.2f"},

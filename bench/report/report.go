@@ -61,6 +61,8 @@ type Report struct {
 	// Filled is how long it took to publish a backlog, and Drained is how long it took to consume it.
 	// Both are zero if the run published and consumed at the same time.
 	Filled, Drained time.Duration
+	// FloodRate is the rate of a second load that ran meanwhile, in messages per second, or 0.
+	FloodRate float64 `json:",omitempty"`
 	// Confirm is the time from a publish to its confirm. EndToEnd is the time to its delivery.
 	Confirm, EndToEnd Latency
 	// BrokerCPU is the CPU time of the broker's processes during the measurement, or 0 if no pid is
@@ -216,6 +218,9 @@ func (r Report) Write(w io.Writer) error {
 	}
 	if r.RestedRSS > 0 {
 		fmt.Fprintf(&b, "  at rest      RSS %s\n", procstat.MiB(r.RestedRSS))
+	}
+	if r.FloodRate > 0 {
+		fmt.Fprintf(&b, "  flood        %.0f msgs/s through another queue\n", r.FloodRate)
 	}
 	if r.Drained > 0 {
 		fmt.Fprintf(&b, "  backlog      filled at %.0f msgs/s, drained at %.0f msgs/s\n", r.FillRate(), r.Rate())
