@@ -3,6 +3,7 @@ package backbone
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 )
 
 // kind is a frame's first byte. doc.go has the layouts.
@@ -101,8 +102,9 @@ func parseHead(b []byte) (h head, rest []byte, err error) {
 
 // appendControl encodes a frame of any kind that has no payload.
 func appendControl(dst []byte, h head, c control) []byte {
+	const usualSize = 48 // No hello or ack is larger.
 	le := binary.LittleEndian
-	dst = appendHead(dst, h)
+	dst = appendHead(slices.Grow(dst, usualSize), h)
 	switch h.kind {
 	case kindHello:
 		dst = le.AppendUint64(le.AppendUint64(dst, c.incarnation), c.heard)

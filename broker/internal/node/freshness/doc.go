@@ -14,8 +14,8 @@
 //  2. A answers a change only after each admitted broker has applied it. If B takes too long, A first commits a skip,
 //     which is an entry that ends B's admission. See metadata.Store.Change.
 //  3. So B has all answered changes as long as nobody has skipped it. But if B lags behind, it lacks the skip too.
-//  4. B therefore asks each voter of the topology for its last landmark. That is the last entry about admissions, skips
-//     or members that the voter has stored. If B has applied that entry, the voter vouches for B.
+//  4. B therefore asks voters of the topology for their last landmarks. That is the last entry about admissions, skips
+//     or members that a voter has stored. If B has applied that entry, the voter vouches for B.
 //  5. The proof is complete once a majority has vouched. A majority stores each committed entry, so one of these voters
 //     would have reported a skip.
 //

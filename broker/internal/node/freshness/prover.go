@@ -2,6 +2,7 @@ package freshness
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +20,10 @@ const (
 	roundGap = time.Millisecond
 	// patience is how long a proof waits for the voters. A question may have been lost, so a refresh then takes over.
 	patience = 500 * time.Millisecond
+	// A round asks only the majority that was quickest the last time. The other voters are asked too if it lasts for
+	// quickPatience. So a voter's failure delays a proof by that time. Every compareEvery-th round asks all voters.
+	quickPatience = 10 * time.Millisecond
+	compareEvery  = 64
 )
 
 // Voters reaches the topology's voters by their raft ids. cluster.Voters implements it.
@@ -53,7 +58,7 @@ type View struct {
 	Admission uint64
 }
 
-// Prover makes the proofs of one broker. For each proof it asks all voters once, which is called a round.
+// Prover makes the proofs of one broker. For each proof it asks the voters once, which is called a round.
 // Rounds are numbered, and may overlap. A Prover is safe for concurrent use.
 //
 // A proof passes three stages:
@@ -70,6 +75,8 @@ type Prover struct {
 	config Config
 	wake   chan struct{}
 	start  sync.Once
+	// timer wakes run at the next deadline. It is set and stopped under mu.
+	timer *time.Timer
 
 	mu struct {
 		sync.Mutex
@@ -78,6 +85,10 @@ type Prover struct {
 		asked   []*Proof          // the incomplete rounds, oldest first
 		round   uint64            // the number of the latest round that has begun
 		vouched map[uint64]uint64 // by voter, the latest round for which it has vouched
+		// quick is the majority that a round asks, or nil if it asks all voters. In that case the first majority for a
+		// round from comparedFrom on becomes quick.
+		quick        []uint64
+		comparedFrom uint64
 		// doubts is set when the voters have failed to complete a proof. A refresh must then complete it.
 		doubts bool
 		pauses uint32 // the result of Config.Pauses when the latest complete proof was created
@@ -86,7 +97,8 @@ type Prover struct {
 
 // New returns a Prover, which costs nothing until its first proof.
 func New(c Config) *Prover {
-	p := &Prover{config: c, wake: make(chan struct{}, 1)}
+	p := &Prover{config: c, wake: make(chan struct{}, 1), timer: time.NewTimer(patience)}
+	p.timer.Stop()
 	p.mu.vouched = make(map[uint64]uint64)
 	return p
 }
@@ -143,9 +155,14 @@ func (p *Prover) Vouched(answer peermsg.Vouch) {
 		return
 	}
 	p.mu.vouched[answer.Voter] = max(p.mu.vouched[answer.Voter], answer.Round)
-	if p.isMajority(func(id uint64) bool { return p.mu.vouched[id] >= answer.Round }) {
-		p.complete(answer.Round, p.mu.view.Admission)
+	hasVouched := func(id uint64) bool { return p.mu.vouched[id] >= answer.Round }
+	if !p.isMajority(hasVouched) {
+		return
 	}
+	if p.mu.quick == nil && answer.Round >= p.mu.comparedFrom {
+		p.mu.quick = slices.DeleteFunc(slices.Clone(p.mu.view.Voters), func(id uint64) bool { return !hasVouched(id) })
+	}
+	p.complete(answer.Round, p.mu.view.Admission)
 }
 
 // isMajority reports whether a condition holds for most voters. REQUIRES: mu held.
@@ -169,8 +186,12 @@ func (p *Prover) complete(round, admission uint64) {
 		proof.kept = admission
 		close(proof.done)
 	}
+	if len(p.mu.asked) > 0 {
+		return
+	}
+	p.timer.Stop()
 	// No round is incomplete any more, so the waiting proof need not wait for the end of roundGap.
-	if len(p.mu.asked) == 0 && p.mu.next != nil {
+	if p.mu.next != nil {
 		p.signal()
 	}
 }
@@ -195,24 +216,20 @@ func (r refresh) isRunning() bool { return r.done != nil }
 
 // run asks the voters and begins refreshes, until the broker stops.
 func (p *Prover) run() {
-	timer := time.NewTimer(patience)
-	defer timer.Stop()
+	defer p.timer.Stop()
 	var current refresh
 	for {
 		now := time.Now()
+		p.ask(p.turnToOthers(now))
 		round, voters := p.beginRound(now, current)
-		for _, id := range voters {
-			p.config.Voters.AskToVouch(id, peermsg.Vouch{Boot: p.config.Boot, Round: round})
-		}
+		p.ask(round, voters)
 		if p.needsRefresh(now) && !current.isRunning() {
 			current = refresh{done: p.config.BeginRefresh(), covered: round}
 		}
-		if due := p.nextDue(); !due.IsZero() {
-			timer.Reset(due.Sub(now))
-		}
+		p.setTimer(now)
 		select {
 		case <-p.wake:
-		case <-timer.C:
+		case <-p.timer.C:
 		case <-current.done:
 			p.endRefresh(current.covered)
 			current = refresh{}
@@ -220,6 +237,25 @@ func (p *Prover) run() {
 			return
 		}
 	}
+}
+
+func (p *Prover) ask(round uint64, voters []uint64) {
+	for _, id := range voters {
+		p.config.Voters.AskToVouch(id, peermsg.Vouch{Boot: p.config.Boot, Round: round})
+	}
+}
+
+// turnToOthers returns the latest round, and the voters that it has left out, if the quick ones are late. Their answers
+// count for the earlier rounds too.
+func (p *Prover) turnToOthers(now time.Time) (round uint64, others []uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.quick == nil || len(p.mu.asked) == 0 || now.Sub(p.mu.asked[0].began) < quickPatience {
+		return p.mu.round, nil
+	}
+	others = slices.DeleteFunc(slices.Clone(p.mu.view.Voters), func(id uint64) bool { return slices.Contains(p.mu.quick, id) })
+	p.mu.quick, p.mu.comparedFrom = nil, p.mu.round
+	return p.mu.round, others
 }
 
 // beginRound begins the round of the waiting proof, if there is one and it may begin. It returns the number of the
@@ -237,9 +273,16 @@ func (p *Prover) beginRound(now time.Time, current refresh) (round uint64, voter
 	if p.mu.view.Admission == 0 {
 		// No voter can vouch for a broker without an admission, so ask none: a refresh will complete this proof. That
 		// also spares the voters of an earlier release a question that they don't know.
+		p.mu.quick = nil
 		return p.mu.round, nil
 	}
-	return p.mu.round, p.mu.view.Voters
+	if p.mu.round%compareEvery == 0 {
+		p.mu.quick, p.mu.comparedFrom = nil, p.mu.round
+	}
+	if p.mu.quick == nil {
+		return p.mu.round, p.mu.view.Voters
+	}
+	return p.mu.round, p.mu.quick
 }
 
 // mayBeginRound reports whether the incomplete rounds allow another. REQUIRES: mu held.
@@ -262,17 +305,18 @@ func (p *Prover) needsRefresh(now time.Time) bool {
 	return p.mu.doubts
 }
 
-// nextDue returns when roundGap or patience ends, so that run must wake up. It returns zero if run needs no timer.
-func (p *Prover) nextDue() time.Time {
+// setTimer makes run wake up when roundGap, quickPatience or patience ends.
+func (p *Prover) setTimer(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch asked := p.mu.asked; {
 	case len(asked) == 0 || p.mu.doubts:
-		return time.Time{}
 	case p.mu.next != nil:
-		return asked[len(asked)-1].began.Add(roundGap)
+		p.timer.Reset(asked[len(asked)-1].began.Add(roundGap).Sub(now))
+	case p.mu.quick != nil:
+		p.timer.Reset(asked[0].began.Add(quickPatience).Sub(now))
 	default:
-		return asked[0].began.Add(patience)
+		p.timer.Reset(asked[0].began.Add(patience).Sub(now))
 	}
 }
 

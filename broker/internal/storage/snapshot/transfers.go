@@ -188,6 +188,9 @@ func (u *Transfers) send(r *Replica, term, id uint64, name string) *sender {
 func (u *Transfers) cancelSenders(pick func(*sender) bool, why error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if len(u.mu.senders) == 0 { // Each tick of a group comes here, and the sorting allocates.
+		return
+	}
 	for _, s := range base.InKeyOrder(u.mu.senders) {
 		if pick(s) {
 			s.cancel(why)
