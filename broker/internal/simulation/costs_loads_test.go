@@ -29,12 +29,7 @@ type countedLoad struct {
 func (l countedLoad) count(t *testing.T) (c costs) {
 	p := plan{
 		founders: l.brokers, groups: l.groups, publishTimeout: 30 * time.Second, syncTime: 300 * time.Microsecond,
-		configure: func(c *broker.Config) {
-			c.Machine.Scale = broker.Scale{}
-			if !l.isApart {
-				c.QueuePlacement = ""
-			}
-		},
+		placesByLoad: !l.isApart, configure: func(c *broker.Config) { c.Machine.Scale = broker.Scale{} },
 	}
 	playScene(t, 1, p, func(r *run) {
 		r.playPhases(r.prepare, func() error {

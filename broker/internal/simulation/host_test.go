@@ -247,6 +247,9 @@ func (h *host) config(p *world.Process, mount *memdisk.Mount) broker.Config {
 		Machine:        broker.Machine{Files: watchedFiles{mount, h}, Network: p, Bus: r.bus.For(p), CPU: &h.processor, Scale: small},
 		QueuePlacement: "even", // Routes and dead letters then cross groups.
 	}
+	if r.plan.placesByLoad {
+		c.QueuePlacement = ""
+	}
 	if r.plan.configure != nil {
 		r.plan.configure(&c)
 	}

@@ -26,6 +26,7 @@ type plan struct {
 	stretch           int           // see stage.Pace
 	observed          bool          // events, the firehose and a trace are on
 	movesQueues       bool          // see stage.Stage.MovesQueues
+	placesByLoad      bool          // the default placement; otherwise the queues go to the groups in turn
 	troupes           []stage.Troupe
 	configure         func(*broker.Config) // changes each broker's settings; may be nil
 	// A run has only some kinds of faults. With all of them, each would be too rare to meet itself.
@@ -46,6 +47,9 @@ const distantEvery = 3
 // other kinds of seeds.
 const movingEvery = 3
 
+// In two of five seeds, the queues have the default placement.
+func placesByLoad(seed uint64) bool { return seed%5 >= 3 }
+
 func drawPlan(seed uint64) plan {
 	random := rand.New(rand.NewPCG(seed, 2))
 	p := plan{
@@ -58,6 +62,7 @@ func drawPlan(seed uint64) plan {
 		storm:          *stormLength,
 		observed:       seed%observedEvery == 0,
 		movesQueues:    (seed+seed/movingEvery)%movingEvery == 1 || *alwaysMoves,
+		placesByLoad:   placesByLoad(seed),
 		grows:          random.IntN(2) == 0,
 	}
 	if seed%distantEvery == 0 {
@@ -172,6 +177,9 @@ func (p plan) String() string {
 	groups := fmt.Sprint(p.groups, " groups")
 	if p.grows {
 		groups += " that grow"
+	}
+	if p.placesByLoad {
+		groups += ", default placement"
 	}
 	if p.movesQueues {
 		groups += ", moving queues"

@@ -11,8 +11,8 @@ import (
 // parkedLimit is the path of a policy that keeps the queue "parked" full. So its source has to keep dead letters.
 const parkedLimit = "policies/%2F/parked"
 
-// declareQueues creates the queues and routes that all troupes share. The cluster spreads the queues
-// over its groups in turn, so the routes with several queues cross groups.
+// declareQueues creates the queues and routes that all troupes share. Without plan.placesByLoad, the cluster spreads the
+// queues over its groups in turn, so the routes with several queues cross groups.
 func (r *run) declareQueues() error {
 	dead := &ledger.Queue{Name: "dead"}
 	classic := &ledger.Queue{Name: "classic", Dead: dead}

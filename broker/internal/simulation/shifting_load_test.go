@@ -53,9 +53,8 @@ const noneBusy = 99
 
 func TestQueuesFollowTheirLoadAndSettle(t *testing.T) {
 	skipInPart(t)
-	p := plan{founders: 3, groups: 3, publishTimeout: time.Minute, syncTime: time.Millisecond, configure: func(c *broker.Config) {
-		c.QueuePlacement, c.Machine.Scale.QueueRest = "", shortRest
-	}}
+	p := plan{founders: 3, groups: 3, publishTimeout: time.Minute, syncTime: time.Millisecond, placesByLoad: true}
+	p.configure = func(c *broker.Config) { c.Machine.Scale.QueueRest = shortRest }
 	playScene(t, 1, p, func(r *run) {
 		l := &shiftingLoad{run: r, left: map[string]bool{}}
 		r.playPhases(r.prepare, l.start, l.beLight, l.rise, l.fall, l.shift, l.finish)
