@@ -176,7 +176,11 @@ func (d *lostDisks) checkReplicas(status *apitypes.Cluster) error {
 // checkReports demands that no broker names a queue's leader that its group doesn't have, or lists a promotion twice.
 // A leader may change between two requests, so the reports get a second to agree.
 func (d *lostDisks) checkReports() error {
-	return d.within(time.Second, "true reports", d.compareReports)
+	if d.compareReports() == nil { // The requests themselves take longer while a group has no majority.
+		return nil
+	}
+	d.wait(time.Second)
+	return d.compareReports()
 }
 
 func (d *lostDisks) compareReports() error {
