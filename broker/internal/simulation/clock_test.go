@@ -12,6 +12,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/simulation/stage"
 	"github.com/mirrormq/mirrormq/internal/testsupport/mqtttest"
+	"github.com/mirrormq/mirrormq/internal/testsupport/streamtest"
+	"github.com/mirrormq/mirrormq/internal/wire/streamproto"
 )
 
 // These scenes play single cases of wrong clocks. clock_storm_test.go draws them.
@@ -297,6 +299,34 @@ func TestMQTTsDeadlinesIgnoreTheBrokersClocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The wall clock of b3 is behind, so by that clock its consumer would be the oldest.
+func TestAStreamsOldestWaitingConsumerGetsTheTurnWhateverTheClocks(t *testing.T) {
+	playClocks(t, 3, 0, func(r *run) []func() error {
+		declare := func() error { return r.Declare("s", stage.Object{"x-queue-type": "stream"}) }
+		takeTurns := func() error {
+			var consumers []*streamtest.Client
+			for _, h := range r.hosts {
+				socket, err := r.DialAt(h.Broker, stage.Stream)
+				if err != nil {
+					return err
+				}
+				defer socket.Close()
+				c := (&streamtest.Client{T: t, Socket: socket.Conn}).Login("PLAIN", streamtest.Plain("guest", "guest"), 0)
+				c.Call(streamproto.OK, streamproto.Open, "/")
+				c.Subscribe(1, "s", streamtest.At(0), "single-active-consumer=true name=n")
+				consumers = append(consumers, c)
+				r.wait(time.Second)
+			}
+			for _, c := range consumers {
+				c.ExpectUpdate(1, true)(streamtest.At(0))
+				c.Call(streamproto.OK, streamproto.Unsubscribe, uint8(1))
+			}
+			return nil
+		}
+		return []func() error{settingClocks(-5*time.Minute, r.hosts[2]), declare, r.waiting(2 * time.Second), takeTurns}
+	})
 }
 
 func TestABrokerWithAWrongClockIsNamedAndUsesTheOthersDate(t *testing.T) {
