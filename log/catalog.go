@@ -152,7 +152,7 @@ func (c *catalog) place(g *group, r record, s *segment) {
 
 // put records in the index x that an entry is stored as record r in segment s.
 func (c *catalog) put(x *index, r record, s *segment) {
-	p := place{segment: s.id, offset: uint32(r.offset), size: uint32(r.size), isOriginal: r.kind == kindEntry}
+	p := place{segment: s.id, offset: uint32(r.offset), size: uint32(r.size)}
 	if old := x.find(r.index); old != nil {
 		c.forgetBytes(*old)
 		p.released = old.released

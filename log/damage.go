@@ -11,8 +11,8 @@ import (
 )
 
 // This file handles a damaged entry of an open log. The log reports it to Options.OnDamage. The owner then calls Replace
-// with another broker's copy, or Correct. If both fail, it calls SetAside, and then releases the entry, or replaces it by
-// a thin one with what Remains has. holes.go handles the damage that Open finds.
+// with another broker's copy, Correct or Merge. If all fail, it calls SetAside, and then releases the entry, or replaces it
+// by a thin one with what Remains has. holes.go handles the damage that Open finds.
 
 // damagedName is the directory that keeps damaged bytes. The log never reads or removes them.
 const damagedName = "damaged"

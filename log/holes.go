@@ -137,8 +137,7 @@ func (r *recovery) readForMending(s *segment) (*mending, error) {
 	if next := slices.Index(firsts, s.first) + 1; next < len(firsts) {
 		m.end, m.isNewest = firsts[next], false
 	}
-	running, _ := files.ReadFile(r.files, filepath.Join(r.indexDir(), runningIndexName)) // An unreadable file lists nothing.
-	m.listed = decodeRunningIndex(running, runningSeed(r.incarnation, s.first))
+	m.listed = readRunningIndex(r.files, r.indexDir(), r.incarnation, s.first)
 	m.segmentImage, err = readImage(r.files, s)
 	m.byParity = r.restoredSegment(m.segmentImage)
 	return m, err

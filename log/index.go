@@ -14,8 +14,6 @@ type place struct {
 	offset   uint32 // offset of the record; fits in 32 bits because a full segment gets no new records
 	size     uint32 // size of the record in bytes
 	released bool   // the state machine no longer needs the body
-	// isOriginal says that the record is no copy, and so isn't thin. A damaged record can't tell that itself.
-	isOriginal bool
 }
 
 func (p place) same(q place) bool { return p.segment == q.segment && p.offset == q.offset }

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -236,7 +237,12 @@ func (v *verifier) segments() error {
 		var gap *gapError
 		if errors.As(err, &gap) {
 			gaps = append(gaps, gap)
-		} else if err != nil && !v.note(err) {
+		} else if damage, isDamage := errors.AsType[*DamagedError](err); isDamage {
+			v.note(damage)
+			if err := v.behind(damage, first, k == len(v.firsts)-1); err != nil {
+				return err
+			}
+		} else if err != nil {
 			return err
 		}
 	}
@@ -258,6 +264,39 @@ func (v *verifier) segments() error {
 	}
 	if err != nil && !v.note(err) {
 		return err
+	}
+	return nil
+}
+
+// behind checks the rest of a segment, behind its first damage. It reports each further run of invalid records.
+func (v *verifier) behind(damage *DamagedError, first uint64, isNewest bool) error {
+	image, err := readImage(files.OS, &segment{path: damage.File, first: first})
+	if err != nil {
+		return err
+	}
+	m := mending{segmentImage: image, isNewest: isNewest}
+	var listedEnd int64 // All records before it were synced.
+	if listed := readRunningIndex(files.OS, filepath.Join(v.dir, indexesName), v.report.Incarnation, first); len(listed) > 0 {
+		listedEnd = listed[len(listed)-1].offset + listed[len(listed)-1].size
+	}
+	for at := m.nextRecord(int(damage.Offset)); at > 0 && at < len(m.content); {
+		r, next := m.recordAt(at)
+		if next > 0 {
+			v.report.Records++
+			if r.kind == kindFront { // Without it, the dropped segments would seem to be missing.
+				v.catalog.apply(r)
+			}
+			at = next
+			continue
+		}
+		next = m.nextRecord(at)
+		if int64(at) >= listedEnd && m.isTorn(next) {
+			v.report.TornBytes += int64(len(m.content) - at)
+			break
+		}
+		reason := fmt.Sprintf("no valid record in %d bytes", cmp.Or(next, len(m.content))-at)
+		v.note(&DamagedError{File: damage.File, Offset: int64(at), Reason: reason})
+		at = next
 	}
 	return nil
 }

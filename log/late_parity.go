@@ -131,8 +131,8 @@ func (l *Log) cover(parity *baddisk.Parity, image segmentImage, side *sideIndex)
 		if r, next := image.recordAt(from); next != to {
 			parity.Doubt(int64(from), int64(to))
 			invalid = append(invalid, listed)
-		} else if l.hasMarks(r) {
-			l.options.Mark(image.content[r.offset+headerSize:to], r.offset+headerSize, parity)
+		} else if r.hasMarks() {
+			l.mark(image.content[r.offset+headerSize:to], r.offset+headerSize, parity)
 		}
 		return true
 	})

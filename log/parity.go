@@ -24,8 +24,6 @@ const (
 	urgentEntryBytes = 4 << 10
 	parityLagBytes   = baddisk.StripeBytes
 	parityLagTime    = time.Second
-	// thinMarkBytes is how much of a payload entry.IsThin needs.
-	thinMarkBytes = 5
 )
 
 func parityPath(indexDir string, first uint64) string {
@@ -51,16 +49,22 @@ type unmarked struct {
 	position int64 // of the payload in its segment
 }
 
-// hasMarks reports whether Options.Mark applies to a record.
-func (l *Log) hasMarks(r record) bool {
-	return l.options.Mark != nil && r.isEntry() && r.entryKind == 0 && r.group != entry.Topology
+// hasMarks reports whether a record's payload may hold messages.
+func (r record) hasMarks() bool { return r.isEntry() && r.entryKind == 0 && r.group != entry.Topology }
+
+func (l *Log) mark(payload []byte, position int64, to *baddisk.Parity) {
+	if entry.IsThin(payload) {
+		entry.MarkThin(payload, position, to)
+	} else if l.options.Mark != nil {
+		l.options.Mark(payload, position, to)
+	}
 }
 
 // mark sets the marks of the records between two offsets of the batch, which were just written.
 func (p *parityWriter) mark(from, to int) {
 	for _, e := range p.unmarked {
 		if p.file != nil && from <= e.inBatch && e.inBatch < to {
-			p.log.options.Mark(e.payload, e.position, &p.parity)
+			p.log.mark(e.payload, e.position, &p.parity)
 		}
 	}
 }
@@ -181,68 +185,4 @@ func (l *Log) restore(at located) (stripes baddisk.Restored, offset int, err err
 	content, _, err := readAround(l.files, at.file.path, first*baddisk.StripeBytes, count*baddisk.StripeBytes)
 	content = append(content, make([]byte, int(count*baddisk.StripeBytes)-len(content))...)
 	return baddisk.Restore(content, guards, runningSeed(l.incarnation, at.file.first)), int(at.offset % baddisk.StripeBytes), err
-}
-
-// Remains is what is left of a damaged entry. Only the parts of its payload that its methods name are right.
-type Remains struct {
-	// Entry has the term of the group's floor if its own is lost.
-	Entry
-	// Remains describes the payload.
-	entry.Remains
-	isWhole bool // the payload is known not to be thin
-}
-
-// Remains returns the sound parts of an entry that Correct can't mend.
-func (l *Log) Remains(id entry.GroupID, index uint64) (Remains, error) {
-	l.compactor.compacting.Lock()
-	defer l.compactor.compacting.Unlock()
-	at, err := l.locate(id, index)
-	if err != nil {
-		return Remains{}, err
-	}
-	stripes, offset, err := l.restore(at)
-	if err != nil {
-		return Remains{}, err
-	}
-	record := stripes.Part(offset, offset+int(at.size))
-	payload := record.Part(headerSize, int(at.size))
-	r := Remains{Entry{Term: l.Floor(id).Term, Index: index, Payload: payload.Bytes}, payload, at.isOriginal}
-	if header, _, err := parseHeader(record.Bytes, int64(at.size)); err == nil && record.FirstLost(0) >= headerSize {
-		r.Term = header.term
-	}
-	if _, _, err := verify(record.Bytes, id, index, at); err != nil && record.FirstLost(0) == int(at.size) {
-		r.Remains = baddisk.Restore(r.Payload, nil, 0) // The sectors' checksums have missed the damage, and so vouch for nothing.
-	}
-	return r, nil
-}
-
-// Has reports whether ref.In(r.Payload) returns the right bytes.
-func (r Remains) Has(ref entry.Ref) bool {
-	start, sound := r.Find(ref)
-	return start > 0 && len(sound) == int(ref.Size)
-}
-
-// Find returns where a message begins in the file that SetAside writes, and its bytes up to the first lost one. It
-// returns 0 if that place is unknown.
-func (r Remains) Find(ref entry.Ref) (start int, sound []byte) {
-	offset, head := uint64(ref.Offset), r.Payload[:r.FirstLost(0)]
-	if entry.IsThin(r.Payload) {
-		if !entry.IsThin(head) {
-			return 0, nil
-		}
-		d, err := entry.DirectoryOf(head)
-		if err == nil {
-			offset, err = d.Find(ref)
-		}
-		if err != nil {
-			return 0, nil
-		}
-	} else if !r.isWhole && len(head) < thinMarkBytes { // It may be thin, with its messages in other places.
-		return 0, nil
-	}
-	from, end := int(offset), int(offset)+int(ref.Size)
-	if end > len(r.Payload) {
-		return 0, nil
-	}
-	return headerSize + from, r.Payload[from:min(r.FirstLost(from), end)]
 }

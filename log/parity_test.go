@@ -100,49 +100,6 @@ func TestAMovedEntryHasParityAndADroppedSegmentHasNone(t *testing.T) {
 	})
 }
 
-func TestRemainsHasOnlySoundMessages(t *testing.T) {
-	const size = 10_000
-	whole := entries(1, 1, 1, 1, 10*size)[0].Payload
-	var refs []entry.Ref
-	for i := uint32(2); i < 10; i++ {
-		refs = append(refs, entry.Ref{Index: 1, Offset: i * size, Size: size - 1000})
-	}
-	for name, c := range map[string]struct {
-		isThin   bool
-		from, to int
-		want     string // a + for each message that is left
-	}{
-		"the middle":               {false, 35_000, 55_000, "+---++++"},
-		"the beginning":            {false, 0, 25_000, "-+++++++"},
-		"the middle of a thin one": {true, 20_000, 40_000, "++---+++"},
-		"the directory":            {true, 0, 20_000, "--------"},
-	} {
-		l := mustOpen(t, t.TempDir(), mends)
-		fill(t, l, 1, 1, 1, 1, 10*size)
-		mustCheckpoint(t, l, 1, 1, 1, "state")
-		if c.isThin {
-			testsupport.Must(t, l.Shrink(1, []uint64{1}, false, func(_ int, b []byte) ([]byte, error) { return entry.Thin(b, nil, refs) }))
-		}
-		spoilWithParity(t, l, 1, func(b []byte) { clear(b[c.from:c.to]) })
-		testsupport.ExpectError(t, name, l.Correct(1, 1), ErrDamaged)
-		remains, err := l.Remains(1, 1)
-		testsupport.Must(t, err)
-		got := bytes.Repeat([]byte("-"), len(refs))
-		for i, ref := range refs {
-			if !remains.Has(ref) {
-				continue
-			}
-			got[i] = '+'
-			if b, _ := ref.In(remains.Payload); !bytes.Equal(b, whole[ref.Offset:][:ref.Size]) {
-				t.Errorf("%s: message %d has wrong bytes", name, i)
-			}
-		}
-		if string(got) != c.want {
-			t.Errorf("%s: got %s, want %s", name, got, c.want)
-		}
-	}
-}
-
 // marks gives each payload a mark at every 1,000th byte, with that offset as its tag.
 var marks = Options{OnDamage: ignoreDamage, SegmentBytes: 1 << 20, Mark: func(payload []byte, position int64, to entry.Marker) {
 	for at := 0; at < len(payload); at += 1000 {

@@ -76,6 +76,12 @@ func (x *runningIndex) close() {
 	}
 }
 
+// readRunningIndex returns the records that the file lists for a segment.
+func readRunningIndex(system files.System, dir string, incarnation, first uint64) []record {
+	b, _ := files.ReadFile(system, filepath.Join(dir, runningIndexName)) // An unreadable file lists nothing.
+	return decodeRunningIndex(b, runningSeed(incarnation, first))
+}
+
 // decodeRunningIndex returns the records of a file's valid pieces.
 func decodeRunningIndex(b []byte, sum uint32) (listed []record) {
 	var prev record

@@ -408,7 +408,7 @@ func (w *writer) add(r record, payload []byte, old place) {
 	}
 	inBatch := len(w.batch.bytes)
 	segment := w.batch.add(&r, payload)
-	if w.log.hasMarks(r) {
+	if r.hasMarks() {
 		w.parity.unmarked = append(w.parity.unmarked, unmarked{payload, inBatch, r.offset + headerSize})
 	}
 	w.staged = append(w.staged, staged{r, segment, old})

@@ -42,7 +42,7 @@ type Holder struct {
 	Queue       entry.QueueID
 	Vhost, Name string
 	Count       uint64
-	// Messages lacks those of the stream protocol. A message has no ID if it has never reached its queue.
+	// Messages lacks those whose place in the entry is unknown. A message has no ID if it has never reached its queue.
 	Messages []Message
 }
 

@@ -147,13 +147,7 @@ func (r *References) collect(wanted map[uint64][]entry.Ref, yield func([]entry.R
 // thinned before. The copy keeps a short head with the batch's first session, so that FirstSession can still tell
 // which session submitted the entry.
 func ThinPayload(payload []byte, keep []entry.Ref) ([]byte, error) {
-	return ThinDamaged(payload, len(payload), keep)
-}
-
-// ThinDamaged is like ThinPayload, but relies only on the given messages and on the payload's first bytes. If those
-// lack the first session, the copy has none.
-func ThinDamaged(payload []byte, soundBytes int, keep []entry.Ref) ([]byte, error) {
-	head := payload[:soundBytes]
+	head := payload
 	if entry.IsThin(payload) {
 		d, err := entry.DirectoryOf(payload)
 		if err != nil {
@@ -161,7 +155,11 @@ func ThinDamaged(payload []byte, soundBytes int, keep []entry.Ref) ([]byte, erro
 		}
 		head = d.Head
 	}
-	// The short head is a batch that is cut off after its first session. Its time is not needed, and is 0.
-	shortHead := binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(head)))
-	return entry.Thin(payload, shortHead, keep)
+	return entry.Thin(payload, ShortHead(head), keep)
+}
+
+// ShortHead returns the head of a thin payload, given the first bytes of its batch. It is a batch that is cut off after
+// its first session. Its time is not needed, and is 0.
+func ShortHead(batch []byte) []byte {
+	return binary.LittleEndian.AppendUint64(AppendBatch(nil, 0), uint64(FirstSession(batch)))
 }

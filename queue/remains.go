@@ -1,121 +1,101 @@
 package queue
 
 import (
-	"sync"
-
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/wire/varint"
 )
 
-// This file applies the sound ops of a damaged entry. Only an op's predecessor tells where it begins, so the log keeps a
-// mark for each sector. The mark's tag says what begins there:
-//
-//	0                                                        a submission
-//	bytes up to the submission's end << 1                    an op
-//	bytes since the op's kind << 18 + entries left << 1 + 1  an entry of an op Append or AppendClaimed
+// This file applies the sound ops of a damaged entry, and counts its lost messages. Both rely on marks.go.
 
-const (
-	batchHeadBytes = 9
-	inAppend       = 1
-	distanceShift  = 18
-	maxDistance    = 1<<20 - 1
-	maxEntriesLeft = 1<<17 - 1
-	// An op's last bytes get no mark. It could take the sector's only mark from the next op, which needs no lost head.
-	unmarkedEndBytes = 512
-)
+const batchHeadBytes = 9
 
-type opDecoder struct {
-	batch Batch
-	op    Op
-}
-
-var opDecoders = sync.Pool{New: func() any { return new(opDecoder) }}
-
-// MarkBatch tells a marker where the parts of a batch begin, given the batch's position. It ignores any other payload.
-func MarkBatch(payload []byte, position int64, to entry.Marker) {
-	d := opDecoders.Get().(*opDecoder)
-	b, op := &d.batch, &d.op
-	op.deduplication.isUnused = true
-	_ = b.Open(payload) // After an error, there is no submission.
-	for at := b.submissions.Offset(); b.NextSubmission(); at = b.submissions.Offset() {
-		to.Mark(position+int64(at), 0)
-		end := b.submissions.Offset()
-		for at = b.ops.Offset(); b.NextOp(op); at = b.ops.Offset() {
-			to.Mark(position+int64(at), uint64(end-at)<<1)
-			if op.Kind == Append || op.Kind == AppendClaimed {
-				markPublished(op, position+int64(at), b.ops.Offset()-at, to)
-			}
-		}
-	}
-	b.close()
-	*op = Op{}
-	opDecoders.Put(d)
-}
-
-// markPublished marks the entries of an op, given its position and its size.
-func markPublished(op *Op, position int64, size int, to entry.Marker) {
-	r := varint.NewReader(op.published)
-	for left := op.entries; r.Len() > unmarkedEndBytes; left-- {
-		if distance := size - r.Len(); distance <= maxDistance && left <= maxEntriesLeft {
-			to.Mark(position+int64(distance), uint64(distance)<<distanceShift|uint64(left)<<1|inAppend)
-		}
-		readPublished(&r)
-	}
-}
-
-// Hit describes the messages that a damaged entry has lost.
-type Hit struct {
-	Holders []Holder // by ascending queue
-	// HasUnknown says that the damage has also taken the heads of ops, so that nobody can count their messages.
-	HasUnknown bool
+// DamagedBatch is the payload of a damaged entry.
+type DamagedBatch struct {
+	entry.Remains
+	Index    uint64
+	Payload  []byte
+	Position int64 // as for Tally.AddSound
 }
 
 // ApplyRemains is like Apply for a damaged batch, whose payload it may change. The messages refer to their places in that
 // payload. If the batch has lost its time, it gets the one from the callback, which must not be too early.
-func (t *Tail) ApplyRemains(index uint64, payload []byte, remains entry.Remains, guessTime func() int64, fx *Effects) (Hit, error) {
+func (t *Tail) ApplyRemains(d DamagedBatch, tally *Tally, guessTime func() int64, fx *Effects) error {
 	fx.Reset()
-	if len(payload) < batchHeadBytes || (remains.FirstLost(0) > 0 && payload[0] != batchVersion) {
-		return Hit{HasUnknown: true}, nil
+	if len(d.Payload) < batchHeadBytes || (d.FirstLost(0) > 0 && d.Payload[0] != batchVersion) {
+		return nil // It is no batch, and so has no messages.
 	}
-	if remains.FirstLost(0) < batchHeadBytes {
-		copy(payload, AppendBatch(nil, guessTime()))
+	if d.FirstLost(0) < batchHeadBytes {
+		copy(d.Payload, AppendBatch(nil, guessTime()))
 	}
-	if err := t.machine.beginEntry(index, payload); err != nil {
-		return Hit{}, err
+	if err := t.machine.beginEntry(d.Index, d.Payload); err != nil {
+		return err
 	}
-	w := remainsWalk{Remains: remains, tail: t, fx: fx, payload: payload, at: batchHeadBytes, end: batchHeadBytes}
 	t.machine.current.batch.Session = 0 // No gateway will ask for these results again.
-	for w.at < len(payload) {
-		if w.at == w.end {
-			w.beginSubmission()
-		} else if err := w.nextOp(); err != nil {
-			return Hit{}, err
+	w := remainsWalk{
+		DamagedBatch: d, tail: t, fx: fx, tally: tally, hit: tally.begin(d.Index),
+		found: marking{to: &tally.found, position: d.Position}, at: batchHeadBytes,
+	}
+	for at := d.FirstLost(0); at < len(d.Payload); {
+		at = d.FirstLost(w.doubt(at))
+	}
+	for w.at < len(d.Payload) {
+		if err := w.step(); err != nil {
+			return err
 		}
 	}
+	w.found.flush()
 	t.endEntry(fx)
-	hit := Hit{HasUnknown: w.hasUnknown}
-	for _, h := range base.InKeyOrder(w.holders) {
-		hit.Holders = append(hit.Holders, *h)
-	}
-	return hit, nil
+	return nil
 }
 
 // remainsWalk goes through a damaged batch.
 type remainsWalk struct {
-	entry.Remains
-	tail    *Tail
-	fx      *Effects
-	payload []byte
-	at, end int // the next op, and the end of its submission; they are equal if a submission begins next
+	DamagedBatch
+	tail  *Tail
+	fx    *Effects
+	tally *Tally
+	hit   *openHit
+	found marking // gets the messages that are applied or named
 
-	holders    map[entry.QueueID]*Holder
-	hasUnknown bool
+	at      int  // the next part
+	end     int  // of its submission, if that is known
+	isEnded bool // an op has made the rest of that submission void
+
+	// Behind damage, only the tags tell what begins next, until that is a submission.
+	followsTags bool
+	sectorEnd   int
+	left        sectorTag // the entries and ops that are left before sectorEnd
+	streams     map[uint64]*queueState
+}
+
+func (w *remainsWalk) step() error {
+	if w.followsTags && w.at >= w.sectorEnd {
+		end, tag, _ := w.Sector(w.at)
+		w.sectorEnd, w.left = end, parseTag(tag)
+		if mark, _, found := w.NextMark(w.at); !found || mark != w.at {
+			w.left.entries = 0 // They were read with their op.
+		}
+	}
+	switch {
+	case w.FirstLost(w.at) == w.at:
+		w.passDamage()
+	case w.at < w.end:
+		return w.nextOp(w.end)
+	case w.followsTags && w.left.entries > 0:
+		return w.applyWithoutHead()
+	case w.followsTags && w.left.ops > 0:
+		w.left.ops--
+		return w.nextOp(len(w.Payload))
+	default:
+		w.beginSubmission()
+	}
+	return nil
 }
 
 // reader returns a reader of the bytes between two offsets, which counts from the payload's beginning.
 func (w *remainsWalk) reader(from, to int) varint.Reader {
-	r := varint.NewReader(w.payload[:to])
+	r := varint.NewReader(w.Payload[:to])
 	r.Take(uint64(from))
 	return r
 }
@@ -123,100 +103,231 @@ func (w *remainsWalk) reader(from, to int) varint.Reader {
 // beginSubmission skips a repeated submission. One whose head is lost counts as new, so its messages may come twice.
 func (w *remainsWalk) beginSubmission() {
 	r := w.reader(w.at, w.FirstLost(w.at))
-	session, seq, size := entry.SessionID(r.Uint64()), r.Uvarint(), r.AtMost(uint64(len(w.payload)))
-	if r.Failed() || r.Offset()+int(size) > len(w.payload) {
-		w.skipToMark(w.at)
+	session, seq, size := entry.SessionID(r.Uint64()), r.Uvarint(), r.AtMost(uint64(len(w.Payload)))
+	if r.Failed() || r.Offset()+int(size) > len(w.Payload) {
+		w.passDamage()
 		return
 	}
 	w.at, w.end = r.Offset(), r.Offset()+int(size)
+	w.followsTags, w.isEnded = false, false
 	if !w.tail.machine.sessions.accept(session, seq) {
 		w.at = w.end
 	}
 }
 
-// skipToMark goes on with the first known op or submission after a lost part, which begins at the given offset.
-func (w *remainsWalk) skipToMark(lost int) {
-	w.hasUnknown = true
-	at, tag, found := w.NextMark(lost + 1)
-	for found && tag&inAppend != 0 {
-		at, tag, found = w.NextMark(at + 1)
-	}
+// passDamage gives up the next part, and goes to the first mark after it.
+func (w *remainsWalk) passDamage() {
+	w.doubt(w.at)
+	at, _, found := w.NextMark(w.at + 1)
 	if !found {
-		at, tag = len(w.payload), 0
+		at = len(w.Payload)
 	}
-	w.at, w.end = at, min(at+int(tag>>1), len(w.payload))
+	w.at, w.end, w.sectorEnd = at, 0, 0
+	w.followsTags, w.isEnded = true, false
 }
 
-// nextOp applies an op, or what is left of it.
-func (w *remainsWalk) nextOp() error {
+// doubt tells the tally that messages may be missing which begin in the sector of a byte. It returns that sector's end.
+func (w *remainsWalk) doubt(at int) int {
+	end, tag, isTagKnown := w.Sector(at)
+	if isTagKnown && !entry.IsThinTag(tag) {
+		w.tally.doubt(w.hit, w.Position+int64(at), parseTag(tag))
+	} else {
+		w.hit.hasUnknown = true
+	}
+	return end
+}
+
+// nextOp applies an op that ends by the given offset, or what is left of it.
+func (w *remainsWalk) nextOp(limit int) error {
 	b, op := &w.tail.machine.current.batch, &w.tail.machine.op
-	b.ops = w.reader(w.at, w.end)
+	b.ops = w.reader(w.at, limit)
 	b.readAhead()
 	kind, sound := b.nextKind, w.FirstLost(w.at)
-	isRead := sound > w.at && b.NextOp(op) // It may read wrong bytes.
-	switch {
-	case isRead && b.ops.Offset() <= sound:
+	isRead := b.NextOp(op) // It may read wrong bytes.
+	switch start, end := w.at, b.ops.Offset(); {
+	case isRead && end <= sound:
+		w.found.addMessages(op, start, end)
+		w.at = end
+		if w.isEnded {
+			return nil
+		}
 		err := w.tail.applyOp(0, op, w.fx)
-		w.at = b.ops.Offset() // The op may have ended its submission.
+		w.isEnded = b.ops.Offset() > end
 		return err
 	case isRead && op.enqueues() && int(op.Offset) <= sound:
+		w.found.addMessages(op, start, end)
 		for i := range op.Queues() {
-			w.lose(op.QueueAt(i), 1, Message{Ref: entry.Ref{Index: w.tail.machine.current.index, Offset: op.Offset, Size: op.Size}})
+			id, lost := op.QueueAt(i), Message{Ref: entry.Ref{Index: w.Index, Offset: op.Offset, Size: op.Size}}
+			base.Put(&w.hit.named, id, append(w.hit.named[id], lost))
 		}
-		w.at = b.ops.Offset()
+		w.at = end
 	case kind == Append || kind == AppendClaimed:
 		return w.applyHitAppend()
 	default:
-		w.skipToMark(w.at)
+		w.passDamage()
 	}
 	return nil
 }
 
-// applyHitAppend applies the sound entries of an op Append or AppendClaimed, unless its head is lost.
+// applyHitAppend applies the entries of an op Append or AppendClaimed that lie before the damage.
 func (w *remainsWalk) applyHitAppend() error {
-	start := w.at
-	r := w.reader(start, w.FirstLost(start))
+	r := w.reader(w.at, w.FirstLost(w.at))
 	op := Op{Kind: Kind(r.Byte()), Queue: entry.QueueID(r.Uint64()), name: r.Take(r.AtMost(MaxStreamName))}
 	if op.Kind == AppendClaimed {
 		op.Number = r.Uvarint()
 	}
-	left := r.Uvarint()
+	count := r.Uvarint()
 	if r.Failed() {
-		w.skipToMark(start)
+		w.passDamage()
 		return nil
 	}
-	w.hasUnknown = true // A lost entry may have been a batch of messages.
-	for left > 0 {
-		from := r.Offset()
-		readPublished(&r)
-		if !r.Failed() {
-			op.published = append(op.published, w.payload[from:r.Offset()]...)
-			w.at = r.Offset()
-			left--
-			continue
-		}
-		at, tag, found := w.NextMark(from + 1)
-		if !found || tag&inAppend == 0 || at-int(tag>>distanceShift) != start {
-			w.lose(op.Queue, left)
-			w.skipToMark(from)
-			break
-		}
-		behind := tag >> 1 & maxEntriesLeft
-		w.lose(op.Queue, left-behind)
-		r, left = w.reader(at, w.FirstLost(at)), behind
-	}
-	return w.tail.applyOp(0, &op, w.fx)
+	w.at = r.Offset()
+	return w.applyEntries(&op, count)
 }
 
-func (w *remainsWalk) lose(id entry.QueueID, count uint64, messages ...Message) {
-	q := w.tail.machine.queues.find(id)
-	if q == nil {
-		return
+// applyWithoutHead applies the entries that a sector has of an earlier op. They lack their producer, so no stream drops
+// them as repeats.
+func (w *remainsWalk) applyWithoutHead() error {
+	if w.streams == nil {
+		w.streams = byShortID(w.tail.machine, func(q *queueState) bool { return q.settings.Stream.Enabled() })
 	}
-	if w.holders[id] == nil {
-		base.Put(&w.holders, id, &Holder{Queue: id, Vhost: q.settings.Vhost, Name: q.settings.Name})
+	count, stream := w.left.entries, w.streams[w.left.queue]
+	w.left.entries = 0
+	if stream == nil {
+		return w.applyEntries(nil, count)
 	}
-	h := w.holders[id]
-	h.Count += count
-	h.Messages = append(h.Messages, messages...)
+	return w.applyEntries(&Op{Kind: Append, Queue: stream.id}, count)
+}
+
+// applyEntries applies the next entries with an op, as far as they are sound. It only passes them if the op is nil.
+func (w *remainsWalk) applyEntries(op *Op, count uint64) error {
+	start, r := w.at, w.reader(w.at, w.FirstLost(w.at))
+	for ; count > 0; count-- {
+		readPublished(&r)
+		if r.Failed() {
+			break
+		}
+		w.at = r.Offset()
+	}
+	end := w.at
+	if count > 0 {
+		w.passDamage()
+	}
+	if op == nil {
+		w.doubt(start)
+		return nil
+	}
+	op.published = w.Payload[start:end]
+	w.found.addMessages(op, start, end)
+	return w.tail.applyOp(0, op, w.fx)
+}
+
+// byShortID finds some queues by the ids that tags have. An id that several share has the value nil.
+func byShortID(m *Machine, isWanted func(*queueState) bool) map[uint64]*queueState {
+	found := make(map[uint64]*queueState)
+	for id, q := range m.queues.byID {
+		if !isWanted(q) {
+			continue
+		}
+		if _, isShared := found[shortID(id)]; isShared {
+			q = nil
+		}
+		found[shortID(id)] = q
+	}
+	return found
+}
+
+// Tally counts the messages that a group's damaged entries have lost: those that a sector's tag has, less those that
+// were found in it. Entries share sectors, so a Tally must get the sound ones too. The zero value is ready for use.
+type Tally struct {
+	found   foundTags
+	doubted map[int64]bool // the sectors that belong to a hit
+	hits    []*openHit
+}
+
+// foundTags is an entry.Marker that keeps the tag of each sector.
+type foundTags map[int64]uint64
+
+func (f *foundTags) Mark(position int64, _ uint64) uint64 { return (*f)[position/entry.SectorBytes] }
+
+func (f *foundTags) Retag(position int64, tag uint64) {
+	base.Put((*map[int64]uint64)(f), position/entry.SectorBytes, tag)
+}
+
+// openHit collects what a damaged entry may have lost.
+type openHit struct {
+	index      uint64
+	named      map[entry.QueueID][]Message // the lost messages whose ops have kept their heads
+	sectors    map[int64]sectorTag
+	hasUnknown bool
+}
+
+func (t *Tally) begin(index uint64) *openHit {
+	t.hits = append(t.hits, &openHit{index: index})
+	return t.hits[len(t.hits)-1]
+}
+
+// doubt gives a sector to the first entry that may have lost messages in it.
+func (t *Tally) doubt(h *openHit, position int64, tag sectorTag) {
+	h.hasUnknown = h.hasUnknown || tag.hasOthers
+	if sector := position / entry.SectorBytes; !t.doubted[sector] {
+		base.Put(&t.doubted, sector, true)
+		base.Put(&h.sectors, sector, tag)
+	}
+}
+
+// AddSound notes the messages of a sound entry, given its position in the log.
+func (t *Tally) AddSound(payload []byte, position int64) {
+	MarkBatch(payload, position, &t.found)
+	last := (position + int64(len(payload)) - 1) / entry.SectorBytes
+	for sector := position/entry.SectorBytes + 1; sector < last; sector++ {
+		delete(t.found, sector) // No other entry shares it.
+	}
+}
+
+// Hit describes the messages that a damaged entry has lost.
+type Hit struct {
+	Index   uint64
+	Holders []Holder // by ascending queue
+	// HasUnknown says that the entry may have lost further messages, which nobody can count.
+	HasUnknown bool
+}
+
+// Hits returns the entries that may have lost messages. REQUIRES: the machine has applied all entries.
+func (t *Tally) Hits(m *Machine) (hits []Hit) {
+	queues := byShortID(m, func(*queueState) bool { return true })
+	for _, h := range t.hits {
+		hit, counts := Hit{Index: h.index, HasUnknown: h.hasUnknown}, make(map[entry.QueueID]uint64)
+		for id, messages := range h.named {
+			counts[id] = uint64(len(messages))
+		}
+		for sector, tag := range h.sectors {
+			lost := tag.without(parseTag(t.found[sector]))
+			if q, isOurs := queues[tag.queue]; lost > 0 && q != nil {
+				counts[q.id] += lost
+			} else if lost > 0 && isOurs {
+				hit.HasUnknown = true
+			}
+		}
+		for id, count := range base.InKeyOrder(counts) {
+			if q := m.queues.find(id); q != nil {
+				hit.Holders = append(hit.Holders, Holder{id, q.settings.Vhost, q.settings.Name, count, h.named[id]})
+			}
+		}
+		if hit.HasUnknown || len(hit.Holders) > 0 {
+			hits = append(hits, hit)
+		}
+	}
+	return hits
+}
+
+// without returns how many of a tag's messages are certainly not among the found ones.
+func (t sectorTag) without(found sectorTag) uint64 {
+	switch {
+	case found.queue == t.queue:
+		return t.messages - min(found.messages, t.messages)
+	case found.hasOthers:
+		return 0
+	}
+	return t.messages
 }

@@ -9,13 +9,14 @@
 //
 //	DATA/streams/GROUP/QUEUE/FIRST.segment   chunks, one after the other
 //	DATA/streams/GROUP/QUEUE/FIRST.index     a record for each chunk
-//	DATA/streams/GROUP/QUEUE/FIRST.gap       empty; it exists while the segment has a gap
+//	DATA/streams/GROUP/QUEUE/FIRST.gap       exists while the segment has a gap; has the sectors of other replicas
 //	DATA/streams/GROUP/QUEUE/FIRST.parity    restores damaged sectors of the segment (parity.go)
 //	DATA/streams/GROUP/in-use-GROUP-RANDOM   an empty directory that marks the volume (mark.go)
 //	DATA/streams-in-use/in-use-GROUP-RANDOM  the same name again; it says that the mark must exist
 //	DATA/streams/GROUP/catch-up              the checkpoint of the last catch-up, as lines of text
 //
 //	record = offset after the chunk(8) | time(8) | position(4) | CRC-32 of these(4), all big-endian
+//	gap = a place of baddisk.PackedStripeBytes for each stripe of the parity; most are empty
 //	catch-up = the checkpoint's log index, then a line "QUEUE FIRST" with each stream's oldest segment
 //
 // QUEUE is the queue's id in hexadecimal, and FIRST is the segment's first offset.
@@ -56,7 +57,7 @@
 // only good copy of those chunks. If the catch-up succeeded without that broker's answer, the group could then drop
 // that broker's replica, for example when the number of replicas is lowered. The chunks would then be lost.
 //
-// Readers pass a gap by the same rule. They still get its sound messages (remains.go).
+// Readers pass a gap by the same rule. They still get the messages that any replica has sound (remains.go).
 //
 // Memory and the time of Open grow with the number of segments, not with the number of messages. A file stays
 // open only between a write and its fsync, and Config.OpenFiles bounds those.

@@ -19,7 +19,8 @@ var (
 	// ErrNoProbes is returned by Config.Probe below format level 5.
 	ErrNoProbes = errors.New("streamfiles: the cluster's format level has no gaps")
 
-	errGap = errors.New("no replica that answers has some of its chunks")
+	errGap       = errors.New("no replica that answers has some of its chunks")
+	errUnsettled = errors.New("a replica that doesn't answer may have a part of the chunk")
 )
 
 // Missing names the messages of a stream that no running replica had when this one last asked for them.
@@ -56,29 +57,41 @@ func (c *Copy) Missing() (joined []Missing) {
 
 // GapOf returns the known gap that has caused a read's error, if there is one.
 func (c *Copy) GapOf(d *Damage) (_ chunks.Gap, known bool) {
+	gap, known := knownGapOf(c, d)
+	return gap.Gap, known
+}
+
+func knownGapOf(c *Copy, d *Damage) (_ knownGap, known bool) {
 	if d.File != c.dir.path(d.segment)+segmentSuffix { // The damage is in the index.
-		return chunks.Gap{}, false
+		return knownGap{}, false
 	}
 	for _, gap := range c.gapsOf(d.segment) {
 		if gap.From.Position <= d.Position && d.Position < gap.To.Position {
-			return gap.Gap, true
+			return gap, true
 		}
 	}
-	return chunks.Gap{}, false
+	return knownGap{}, false
 }
 
 // ReadBeyondLoss is like Read. But a reader's query, which has the flag Retained, passes over a known gap once all
-// replicas have answered that they lack its chunks. The run then begins with the next sound message.
+// replicas have answered that they lack its chunks, and have sent its sound sectors. The run then begins with the next
+// sound message.
 func (c *Copy) ReadBeyondLoss(ctx context.Context, q chunks.Query, buffer []byte) (chunks.Run, error) {
+	var repaired segmentKey
 	for {
 		run, err := c.Read(q, buffer)
 		d, isDamage := errors.AsType[*Damage](err)
 		if !isDamage || !q.Retained {
 			return run, err
 		}
-		gap, known := c.GapOf(d)
-		if !known {
+		gap, known := knownGapOf(c, d)
+		if !known || (!gap.isSettled && repaired == d.segment) {
 			return run, err
+		}
+		if !gap.isSettled {
+			repaired = d.segment
+			_ = c.Repair(ctx, d) // The next read shows what is left.
+			continue
 		}
 		g, _ := c.listed(d.segment)
 		found, failure := c.search(ctx, d.segment, g, gap.From, true)
@@ -128,13 +141,18 @@ func (c *Copy) search(ctx context.Context, key segmentKey, g chunks.Segment, at 
 	return c.reader.look(key, g, at)
 }
 
-// mayShrink reports whether a replica may now have a chunk of a segment's known gaps. It asks only about the gaps,
+// mayShrink reports whether a replica may now have a part of a segment's known gaps. It asks only about the gaps,
 // so it is far cheaper than a repair, which reads the whole segment.
 func (c *Copy) mayShrink(ctx context.Context, key segmentKey) bool {
 	g, _ := c.listed(key)
 	return slices.ContainsFunc(c.gapsOf(key), func(gap knownGap) bool {
 		if gap.From.Position >= g.Bytes { // It belongs to a catch-up that has not ended.
 			return false
+		}
+		if !gap.isSettled {
+			if _, err := c.search(ctx, key, g, gap.From, true); err == nil {
+				return true
+			}
 		}
 		found, err := c.search(ctx, key, g, gap.From, false)
 		return err == nil && (len(found.Data) > 0 || found.Gap.To.Position < gap.To.Position)

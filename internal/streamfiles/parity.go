@@ -1,8 +1,10 @@
 package streamfiles
 
 import (
+	"cmp"
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -225,21 +227,23 @@ func (p *parities) remains(path string, g chunks.Segment, from, to int64) (baddi
 }
 
 // restore returns a segment's bytes between two positions, and the rest of their last stripe up to g.Bytes. It restores
-// the sectors that it can. REQUIRES: mu held.
+// the sectors that it can, also from the file FIRST.gap. REQUIRES: mu held.
 func (p *parities) restore(path string, g chunks.Segment, from, to int64) (baddisk.Restored, error) {
 	first := from / baddisk.StripeBytes
 	next := (min(to, int64(g.Bytes)) + baddisk.StripeBytes - 1) / baddisk.StripeBytes
-	guards, err := p.read(path+paritySuffix, first*baddisk.GuardBytes, next*baddisk.GuardBytes)
-	if err != nil {
+	start := first * baddisk.StripeBytes
+	guards, noGuards := p.read(path+paritySuffix, first*baddisk.GuardBytes, next*baddisk.GuardBytes)
+	content, noContent := p.read(path+segmentSuffix, start, next*baddisk.StripeBytes)
+	borrowed := p.borrowed(path, g, first, next)
+	if err := cmp.Or(noGuards, noContent); err != nil && (len(borrowed) == 0 || !errors.Is(err, fs.ErrNotExist)) {
 		return baddisk.Restored{}, err
 	}
-	start := first * baddisk.StripeBytes
-	content, err := p.read(path+segmentSuffix, start, next*baddisk.StripeBytes)
-	if err != nil {
-		return baddisk.Restored{}, err
+	restored := baddisk.Restore(content, guards, paritySeed(g))
+	for i, stripe := range borrowed {
+		restored.Fill(i*baddisk.StripeBytes, stripe)
 	}
 	end := min(int64(len(content)), int64(g.Bytes)-start)
-	return baddisk.Restore(content, guards, paritySeed(g)).Part(int(from-start), int(end)), nil
+	return restored.Part(int(from-start), int(end)), nil
 }
 
 // read returns a file's bytes between two positions, with zeros for those that it can't read.

@@ -36,9 +36,13 @@ func (c *Copy) Probe(p chunks.Probe) (chunks.Finding, error) {
 	c.mu.Unlock()
 	for _, g := range [...]chunks.Segment{stored, fetching} {
 		// Oldest, the time of the segment's first chunk, tells the stream from an earlier one with the same id.
-		if g.Oldest == p.Oldest && p.At.Position < g.Bytes {
-			return c.answer(key, g, p.At)
+		if g.Oldest != p.Oldest || p.At.Position >= g.Bytes {
+			continue
 		}
+		if p.Stripe > 0 {
+			return c.parities.lend(c.dir.path(key), g, p.Stripe-1)
+		}
+		return c.answer(key, g, p.At)
 	}
 	return chunks.Finding{}, errNotReached
 }

@@ -63,7 +63,9 @@ func (b *broker) ruin(disk *memdisk.Disk, from, to int) (hit []uint64) {
 // expects that the replica names the same.
 func (b *broker) readAll() (lacking []uint64) {
 	b.t.Helper()
-	b.others = []*broker{}
+	if b.others == nil {
+		b.others = []*broker{}
+	}
 	testsupport.Must(b.t, b.Complete(b.t.Context()))
 	q := chunks.Query{Queue: stream, MaxBytes: 64 << 10, Retained: true}
 	for next := uint64(0); next < b.list.Next; {
@@ -175,4 +177,67 @@ func TestASegmentGetsItsParityAfterAStart(t *testing.T) {
 			t.Errorf("a reader lacks %v, want %v", got, want)
 		}
 	})
+}
+
+// ruined returns a replica that has lost the sectors first…next-1 of one large chunk, and the offsets in them.
+func ruined(t *testing.T, first, next int) (*broker, []uint64) {
+	disk := memdisk.New(1)
+	b := onDisk(t, disk)
+	b.addNumbered(20, 1200, 20)
+	return b, b.ruin(disk, first*512, next*512)
+}
+
+func TestReplicasThatAreDamagedInOneChunkJoinTheirSoundSectors(t *testing.T) {
+	for name, c := range map[string]struct{ own, other, common [2]int }{
+		"apart":            {[2]int{20, 80}, [2]int{550, 650}, [2]int{}},
+		"overlapping":      {[2]int{20, 200}, [2]int{150, 600}, [2]int{150, 200}},
+		"with the headers": {[2]int{0, 100}, [2]int{0, 50}, [2]int{0, 50}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, _ := ruined(t, c.own[0], c.own[1])
+			other, _ := ruined(t, c.other[0], c.other[1])
+			_, want := ruined(t, c.common[0], c.common[1])
+			heir := onDisk(t, memdisk.New(1))
+			heir.setOthers(b, other)
+			heir.catchUp(b.checkpoint())
+			b.setOthers(other)
+			if got := b.readAll(); !slices.Equal(got, want) {
+				t.Errorf("a reader lacks %v, want %v", got, want)
+			}
+
+			heir.open(heir.checkpoint()) // The group has given up both damaged replicas.
+			heir.peer, heir.others = nil, nil
+			if got := heir.readAll(); !slices.Equal(got, want) {
+				t.Errorf("a reader of a new replica lacks %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestAReaderSkipsNoMessageThatAReturningReplicaHas(t *testing.T) {
+	b, hit := ruined(t, 20, 200)
+	other, _ := ruined(t, 150, 600)
+	b.others = []*broker{nil}
+	testsupport.ExpectError(t, "Repair", b.Repair(t.Context(), b.damageAt(hit[0])), errGap)
+	q := chunks.Query{Queue: stream, Offset: hit[0], MaxBytes: 1, Retained: true}
+	if _, err := b.ReadBeyondLoss(t.Context(), q, nil); err == nil {
+		t.Fatal("a reader passes the gap while a replica is down")
+	}
+	b.setOthers(other)
+	run, err := b.ReadBeyondLoss(t.Context(), q, nil)
+	testsupport.Must(t, err)
+	if got := chunks.Chunk(run.Data).First(); got != hit[0] {
+		t.Errorf("the reader goes on at the offset %d, want %d", got, hit[0])
+	}
+}
+
+func TestVerifyReportsEachDamagedPlace(t *testing.T) {
+	b := newBroker(t, 3)
+	b.flip(b.file(0, segmentSuffix), 9)
+	b.flip(b.file(0, segmentSuffix), 2*chunkBytes+chunks.HeaderSize)
+	var report Report
+	report.Verify(b.data, 1, b.checkpoint().lists(), b.index, false)
+	if len(report.Damaged) != 2 {
+		t.Errorf("got %v, want the first chunk and the last", report.Damaged)
+	}
 }

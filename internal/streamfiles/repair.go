@@ -245,6 +245,7 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 				if err != nil {
 					return err
 				}
+				gap.isSettled = got.isSettled
 				gaps = append(gaps, gap)
 				q.Offset, q.Hint = got.Gap.To.Offset, got.Gap.To.Place
 				continue
@@ -272,26 +273,42 @@ func (c *Copy) fill(ctx context.Context, key segmentKey, have, want chunks.Segme
 	return nil
 }
 
+// obtained holds chunks, or a gap.
+type obtained struct {
+	chunks.Finding
+	isSettled bool // see knownGap
+}
+
 // obtain gets the chunks at a query's hint from another replica, or corrects them, or finds the gap that begins there.
-func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, why purpose) (chunks.Finding, error) {
+func (c *Copy) obtain(ctx context.Context, key segmentKey, g chunks.Segment, q chunks.Query, why purpose) (got obtained, err error) {
 	run, failure := c.config.Fetch(ctx, c.config.Group, q, why.index)
 	if failure == nil || errors.Is(failure, ErrGone) {
-		return chunks.Finding{Data: run.Data}, failure
+		got.Data = run.Data
+		return got, failure
 	}
 	at := chunks.Edge{Place: q.Hint, Offset: q.Offset}
-	if corrected := c.parities.correct(c.dir.path(key), g, at); corrected != nil {
-		return chunks.Finding{Data: corrected}, nil
+	got.Data = c.parities.correct(c.dir.path(key), g, at)
+	if got.Data != nil {
+		return got, nil
 	}
 	// The fetch has failed, so probe all replicas. If the segment has meanwhile left this replica's lists, it was
 	// removed on purpose, and its missing chunks are no gap. A catch-up can't use that check, because it also fills
 	// new segments, which are not in the lists yet.
 	catchesUp := why.index > 0
-	found, err := c.search(ctx, key, g, at, why.needsAll)
+	got.Finding, err = c.search(ctx, key, g, at, why.needsAll)
 	if _, there := c.listed(key); !there && !catchesUp {
-		return chunks.Finding{}, ErrGone
+		return obtained{}, ErrGone
 	}
 	if errors.Is(err, ErrNoProbes) { // This cluster can't probe, so report the fetch's error.
 		err = failure
 	}
-	return found, err
+	if err != nil || len(got.Data) > 0 {
+		return got, err
+	}
+	got.isSettled, err = borrow(ctx, c, key, g, got.Gap)
+	got.Data = c.parities.correct(c.dir.path(key), g, at)
+	if err == nil && got.Data == nil && why.needsAll && !got.isSettled {
+		err = errUnsettled
+	}
+	return got, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"io"
 	"log/slog"
 
 	"github.com/mirrormq/mirrormq/internal/base"
@@ -21,7 +22,7 @@ type Report struct {
 	// Absent counts the missing segments that are no damage: a catch-up has removed them, or entries after the
 	// checkpoint may have removed them.
 	Absent  int
-	Damaged []error // the first *Damage of each file
+	Damaged []error // a *Damage for each run of damaged chunks, and the first of each index
 }
 
 // Verify checks the stream files of a stopped broker's group, and adds to the report. The group's checkpoint at the
@@ -52,33 +53,52 @@ func (r *Report) Verify(data string, group entry.GroupID, streams Streams, index
 	}
 }
 
-// verify reads a segment up to its first damaged chunk, and the index up to its first wrong record.
+// verify reads a segment, and the index up to its first wrong record.
 func (s *segmentReader) verify(key segmentKey, g chunks.Segment) (damaged []error) {
 	path := s.dir.path(key) + indexSuffix
 	index, err := files.Open(s.dir.files, path)
-	if err == nil {
+	checksIndex := err == nil
+	if checksIndex {
 		defer index.Close()
 	} else {
 		damaged = append(damaged, &Damage{File: path, Err: err, segment: key})
 	}
 	var run chunks.Run
-	// Each round reads one run. q.Hint is the place that the loop has reached, and Tail returns the offset and the
-	// place after the run.
-	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; q.Offset, q.Hint = run.Tail() {
-		if run, err = s.readAt(key, g, q.Hint, q, readInto{buffer: run.Data}); err != nil {
-			return append(damaged, err)
+	followsDamage := false
+	for q := (chunks.Query{Offset: g.First, MaxBytes: repairBytes}); q.Hint.Position < g.Bytes; {
+		run, err = s.readAt(key, g, q.Hint, q, readInto{buffer: run.Data})
+		if err != nil && !followsDamage {
+			damaged = append(damaged, err)
 		}
-		if len(damaged) > 0 { // The index is missing, or its first wrong record is known.
+		followsDamage = err != nil
+		if followsDamage {
+			found, err := s.look(key, g, chunks.Edge{Place: q.Hint, Offset: q.Offset})
+			if err != nil || len(found.Data) > 0 { // Nothing tells where the next chunk begins.
+				return damaged
+			}
+			q.Offset, q.Hint = found.Gap.To.Offset, found.Gap.To.Place
 			continue
 		}
-		want, start := appendRecords(nil, run), run.Slot*recordSize
-		got := make([]byte, len(want))
-		n, err := index.ReadAt(got, int64(start)) // A failed read is reported below, at the first record that it lacks.
-		for at := 0; at < len(want) && len(damaged) == 0; at += recordSize {
-			if end := at + recordSize; end > n || !bytes.Equal(got[at:end], want[at:end]) {
-				damaged = append(damaged, &Damage{File: path, Position: start + uint64(at), Err: cmp.Or(err, errIndex), segment: key})
-			}
+		q.Offset, q.Hint = run.Tail()
+		if !checksIndex {
+			continue
+		}
+		if position, err := checkRecords(index, run); err != nil {
+			damaged, checksIndex = append(damaged, &Damage{File: path, Position: position, Err: err, segment: key}), false
 		}
 	}
 	return damaged
+}
+
+// checkRecords returns the position of the first record of a run that the index lacks, and why.
+func checkRecords(index io.ReaderAt, run chunks.Run) (position uint64, _ error) {
+	want, start := appendRecords(nil, run), run.Slot*recordSize
+	got := make([]byte, len(want))
+	n, err := index.ReadAt(got, int64(start))
+	for at := 0; at < len(want); at += recordSize {
+		if end := at + recordSize; end > n || !bytes.Equal(got[at:end], want[at:end]) {
+			return start + uint64(at), cmp.Or(err, errIndex)
+		}
+	}
+	return 0, nil
 }

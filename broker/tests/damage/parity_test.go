@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"slices"
 	"testing"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -12,6 +11,8 @@ import (
 	"github.com/mirrormq/mirrormq/broker"
 	bt "github.com/mirrormq/mirrormq/broker/internal/brokertest"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
+	"github.com/mirrormq/mirrormq/internal/testsupport/wait"
 )
 
 // sectorAndByte zeroes 4 KiB, and changes a byte in another entry. The two places share no column of the parity.
@@ -92,16 +93,10 @@ func TestLargeDamageCostsOnlyTheMessagesInItsSectors(t *testing.T) {
 			bt.StopBroker(t, b)
 
 			b = bt.StartIn(t, data)
-			lost, named := expectOnlyHitLost(t, b), 0
-			for _, note := range bt.Get[node](t, b, "nodes/b1").Log.SetAside {
-				named += note.Messages
-				list := bt.ValueOf[[]byte](t)(os.ReadFile(fmt.Sprintf("%s.%d.csv", note.File, bt.GroupOf(t, b, "q"))))
-				if n := bytes.Count(list, []byte("\n/,q,")); n != note.Messages {
-					t.Errorf("the list beside %s has %d messages, want %d", note.File, n, note.Messages)
-				}
-			}
-			if left := summaryOf(t, saved).Damaged; named != lost || len(left) != 1 || int(left[0].Messages) != lost {
-				t.Errorf("the broker names %d messages, and the backup %+v; want the %d lost ones", named, left, lost)
+			lost := expectOnlyHitLost(t, b)
+			expectNamed(t, b, lost)
+			if left := summaryOf(t, saved).Damaged; len(left) != 1 || int(left[0].Messages) != lost {
+				t.Errorf("the backup names %+v, want the %d lost messages", left, lost)
 			}
 			to := bt.StartIn(t, t.TempDir())
 			bt.RestoreTo(t, to, "", saved, 200)
@@ -135,15 +130,88 @@ func TestLargeDamageAfterAKillCostsOnlyTheMessagesInItsSectors(t *testing.T) {
 			spoilWithParity(t, data, inLog, firstHit, zeroMessages(lastHit))
 			b := bt.StartIn(t, data)
 			again := bt.CrashCopy(t, data)
-			notes := bt.Get[apitypes.Node](t, b, "nodes/b1").Log.SetAside
-			if !slices.ContainsFunc(notes, func(note apitypes.SetAside) bool { return note.Queue == "" }) {
-				t.Errorf("the broker names %+v, want an unknown number of messages too", notes)
-			}
-			if first, second := readAllButHit(t, b, c.consume), readAllButHit(t, bt.StartIn(t, again), c.consume); first != second {
+			first, second := readAllButHit(t, b, c.consume), readAllButHit(t, bt.StartIn(t, again), c.consume)
+			if first != second {
 				t.Errorf("%d messages are lost, but %d after another kill", first, second)
 			}
+			expectNamed(t, b, first)
+			awaitShown(t, b, first, false)
 		})
 	}
+}
+
+// expectNamed demands notes with exact counts of the messages of "q", and a row for each of those.
+func expectNamed(t *testing.T, b *broker.Broker, lost int) {
+	t.Helper()
+	named := 0
+	for _, note := range bt.Get[apitypes.Node](t, b, "nodes/b1").Log.SetAside {
+		if note.Queue != "q" || note.AtLeast {
+			t.Fatalf("the broker names %+v, want an exact count of q", note)
+		}
+		named += int(note.Messages)
+		list := bt.ValueOf[[]byte](t)(os.ReadFile(fmt.Sprintf("%s.%d.csv", note.File, bt.GroupOf(t, b, "q"))))
+		if n := bytes.Count(list, []byte("\n/,q,")); n != int(note.Messages) {
+			t.Errorf("the list beside %s has %d messages, want %d", note.File, n, note.Messages)
+		}
+	}
+	if named != lost {
+		t.Errorf("the broker names %d messages, want the %d lost ones", named, lost)
+	}
+}
+
+func awaitShown(t *testing.T, b *broker.Broker, damaged int, atLeast bool) {
+	t.Helper()
+	wait.For(t, fmt.Sprintf("q to count %d damaged messages (a lower bound: %t)", damaged, atLeast), func() bool {
+		q := bt.Get[apitypes.Queue](t, b, "queues/%2f/q")
+		return int(q.Removed[figures.Damaged]) == damaged && q.DamagedAtLeast == atLeast
+	})
+}
+
+func TestWithoutParityACountAfterAKillIsALowerBound(t *testing.T) {
+	t.Parallel()
+	running := t.TempDir()
+	fill(t, bt.StartIn(t, running), nil)
+	data := bt.CrashCopy(t, running)
+	spoil(t, data, inLog, firstHit, zeroSector)
+	awaitShown(t, bt.StartIn(t, data), 0, true)
+}
+
+// spoilOneEntry harms each broker in another third of the messages 50 to 99. Other damage nearby defeats the parity.
+func spoilOneEntry(t *testing.T, c *bt.Cluster, pattern string) {
+	for i, name := range c.Names {
+		spoilWithParity(t, c.Configs[name].Data, pattern, 52+16*i, func(b []byte) {
+			clear(b[:2048])
+			clear(b[4*8192:][:2048])
+		})
+	}
+}
+
+func TestReplicasThatAreDamagedInOneEntryJoinTheirSoundParts(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T) *bt.Cluster{
+		"stopped": func(t *testing.T) *bt.Cluster { return stoppedCluster(t, 3, 3) },
+		"killed":  func(t *testing.T) *bt.Cluster { return killedCluster(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := prepare(t)
+			spoilOneEntry(t, c, inLog)
+			c.Start(c.Names...)
+			expectQueue(t, c.Brokers["b1"], allBut())
+		})
+	}
+}
+
+func TestReplicasThatAreDamagedInOneChunkJoinTheirSoundParts(t *testing.T) {
+	t.Parallel()
+	c := bt.StartFormedCluster(t, 3, func(c *broker.Config) { c.Groups = 1 })
+	fill(t, c.Brokers["b1"], amqp091.Table{"x-queue-type": "stream", "x-ack-quorum": "all"})
+	for _, name := range c.Names { // Each replica must have written its files.
+		expect(t, c.Brokers[name], "q", amqp091.Table{"x-stream-offset": total - 1}, []int{total - 1})
+	}
+	c.Stop(c.Names...)
+	spoilOneEntry(t, c, inStream)
+	c.Start(c.Names...)
+	c.AwaitReplicas(3)
+	expect(t, c.Brokers["b1"], "q", fromFirst, allBut())
 }
 
 func TestLargeDamageInAStreamCostsOnlyTheMessagesInItsSectors(t *testing.T) {
@@ -155,6 +223,7 @@ func TestLargeDamageInAStreamCostsOnlyTheMessagesInItsSectors(t *testing.T) {
 	if named := bt.Get[apitypes.Node](t, b, "nodes/b1").Log.StreamMissing; int(named) != lost {
 		t.Errorf("the broker names %d messages, want the %d lost ones", named, lost)
 	}
+	awaitShown(t, b, lost, false)
 	to := bt.StartIn(t, t.TempDir())
 	bt.RestoreTo(t, to, "", bt.BackupOf(t, b, "?gaps=true"), 200)
 	if n := readAllButHit(t, to, fromFirst); n != lost {

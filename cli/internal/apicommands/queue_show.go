@@ -163,7 +163,8 @@ func (q *shownQueue) printCounts(out *ui.Lines) {
 	}
 	var rows [][]string
 	for why, n := range q.Removed {
-		rows = append(rows, []string{spaced(figures.Removal(why).String()), ui.Thousands(n)})
+		bound := textIf(figures.Removal(why) == figures.Damaged && q.DamagedAtLeast, "at least ")
+		rows = append(rows, []string{spaced(figures.Removal(why).String()), bound + ui.Thousands(n)})
 	}
 	out.Table([]string{"REMOVED", "MESSAGES"}, rows)
 	rows = [][]string{{"delivered to a queue", ui.Thousands(q.DeadLettered)}}

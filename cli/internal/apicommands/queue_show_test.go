@@ -47,3 +47,16 @@ func TestQueueShowInventsNoCountsForAnOlderBroker(t *testing.T) {
 		t.Errorf("the command printed %q, want the end %q", shown, want)
 	}
 }
+
+func TestQueueShowSaysThatACountOfDamageIsALowerBound(t *testing.T) {
+	t.Parallel()
+	broker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = io.WriteString(w, `{"name":"q","vhost":"/","messages_removed":{"damaged":3},"damaged_at_least":true}`)
+	}))
+	defer broker.Close()
+	shown := strings.Join(strings.Fields(clitest.Run(t, "", "queue", "show", "q", "--api", broker.URL).Want(t, exit.OK).Stdout), " ")
+	if want := "refused 0 damaged at least 3"; !strings.Contains(shown, want) {
+		t.Errorf("the command printed %q, want %q", shown, want)
+	}
+}

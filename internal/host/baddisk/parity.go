@@ -24,7 +24,7 @@ import (
 //	tag << 10 + offset << 1 + 1         the offset counts from the sector's beginning; the file's owner defines the tag
 //
 // A checksum is the sector's CRC-32, XOR a hash of its mark. A guard has no checksum of its own. If it is damaged, sound
-// sectors look damaged, but never the reverse.
+// sectors look damaged, but never the reverse. The marks of lost sectors can be verified too: see Restore.
 
 const (
 	// StripeBytes is how much of a file one guard covers, and GuardBytes the size of that guard.
@@ -120,11 +120,24 @@ func (p *Parity) sectorAt(position int64) (_ guard, sector int) {
 	return p.guards[len(p.guards)-(later+1)*GuardBytes:], int(position % StripeBytes / sectorBytes)
 }
 
-// Mark notes that a message begins at a position, unless its sector has a mark. The tag has at most 38 bits.
-// REQUIRES: that byte was written since the last call of Take.
-func (p *Parity) Mark(position int64, tag uint64) {
-	if g, sector := p.sectorAt(position); g.mark(sector) == 0 {
-		g.set(sector, g.crc(sector), tag<<tagShift|uint64(position%sectorBytes)<<1|1)
+func markOf(position int64, tag uint64) uint64 {
+	return tag<<tagShift | uint64(position%sectorBytes)<<1 | 1
+}
+
+// Mark notes that a message begins at a position, unless its sector has a mark. It returns the sector's tag, which has at
+// most 38 bits. REQUIRES: that byte was written since the last call of Take.
+func (p *Parity) Mark(position int64, tag uint64) uint64 {
+	g, sector := p.sectorAt(position)
+	if g.mark(sector) == 0 {
+		g.set(sector, g.crc(sector), markOf(position, tag))
+	}
+	return g.mark(sector) >> tagShift
+}
+
+// Retag replaces the tag of a position's sector. REQUIRES: Mark was called for that sector since the last call of Take.
+func (p *Parity) Retag(position int64, tag uint64) {
+	if g, sector := p.sectorAt(position); g.mark(sector) != unverified {
+		g.set(sector, g.crc(sector), tag<<tagShift|g.mark(sector)%(1<<tagShift))
 	}
 }
 
@@ -173,93 +186,4 @@ func (p *Parity) Take(save func(guards []byte, offset int64)) {
 	} else {
 		p.guards = append(p.guards[:0], p.last()...)
 	}
-}
-
-// Restored is a part of a file after Restore.
-type Restored struct {
-	Bytes []byte
-	start int      // of Bytes, in what Restore has returned; the other fields count from that beginning
-	lost  []span   // ascending; no checksum vouches for these bytes
-	marks []uint64 // of each sector; 0 for a lost one
-}
-
-type span struct{ from, to int }
-
-// Restore returns a copy of a file's bytes in which it has restored what it can. The bytes and the guards must begin at
-// the same stripe, and both may be cut short.
-func Restore(damaged, guards []byte, seed uint32) Restored {
-	r := Restored{Bytes: slices.Clone(damaged)}
-	at := 0
-	for ; len(guards) >= GuardBytes; at, guards = at+StripeBytes, guards[GuardBytes:] {
-		g := guard(guards)
-		end := at + g.covered()
-		r.Bytes = append(r.Bytes, make([]byte, max(end-len(r.Bytes), 0))...) // This also reaches the stripe's beginning.
-		r.marks = append(r.marks, make([]uint64, StripeBytes/sectorBytes)...)
-		for sector, isRight := range g.restore(r.Bytes[at:end], seed) {
-			if isRight && g.mark(sector) != unverified {
-				r.marks[at/sectorBytes+sector] = g.mark(sector)
-			} else {
-				r.lose(at+sector*sectorBytes, at+(sector+1)*sectorBytes)
-			}
-		}
-		r.lose(end, at+StripeBytes)
-	}
-	r.lose(at, len(r.Bytes))
-	return r
-}
-
-func (r *Restored) lose(from, to int) {
-	if from < to {
-		r.lost = append(r.lost, span{from, to})
-	}
-}
-
-// restore mends a stripe in place. It reports for each sector whether it has its checksum now.
-func (g guard) restore(stripe []byte, seed uint32) (isRight []bool) {
-	sectors := slices.Collect(slices.Chunk(stripe, sectorBytes))
-	fits := func(sector int, b []byte) bool {
-		return crc32.Update(seed, crc32.IEEETable, b) == g.crc(sector)
-	}
-	isRight = make([]bool, len(sectors))
-	rest := slices.Clone(g[:GuardBytes]) // Its columns keep only the damaged sectors.
-	for i, b := range sectors {
-		isRight[i] = fits(i, b)
-		if isRight[i] {
-			subtle.XORBytes(rest.column(i), rest.column(i), b)
-		}
-	}
-	for i, b := range sectors {
-		if guess := rest.column(i)[:len(b)]; !isRight[i] && fits(i, guess) {
-			copy(b, guess)
-			isRight[i] = true
-		}
-	}
-	return isRight
-}
-
-// Part returns the bytes between two offsets. Its methods count from the first one.
-func (r Restored) Part(from, to int) Restored {
-	r.Bytes, r.start = r.Bytes[from:to], r.start+from
-	return r
-}
-
-// FirstLost returns the offset of the first byte from the given one on that may be wrong, or the length of Bytes.
-func (r Restored) FirstLost(from int) int {
-	i, _ := slices.BinarySearchFunc(r.lost, r.start+from+1, func(s span, end int) int { return s.to - end })
-	if i == len(r.lost) {
-		return len(r.Bytes)
-	}
-	return min(max(r.lost[i].from-r.start, from), len(r.Bytes))
-}
-
-// NextMark returns the first mark of a sound sector from an offset on.
-func (r Restored) NextMark(from int) (at int, tag uint64, found bool) {
-	for sector := (r.start + from) / sectorBytes; sector < len(r.marks); sector++ {
-		mark := r.marks[sector]
-		at = sector*sectorBytes + int(mark>>1%sectorBytes) - r.start
-		if mark != 0 && at >= from {
-			return at, mark >> tagShift, at < len(r.Bytes)
-		}
-	}
-	return 0, 0, false
 }

@@ -127,3 +127,57 @@ func TestAnUnverifiedSectorIsRestoredButNotVouchedFor(t *testing.T) {
 		t.Errorf("got %d sound bytes, want %d, and the whole file restored", r.FirstLost(0), want)
 	}
 }
+
+func TestALostSectorKeepsItsTagUnlessItsRowIsDamaged(t *testing.T) {
+	file, _ := guarded()
+	var p Parity
+	p.Reset(someSeed)
+	_, _ = p.Write(file[:40*sectorBytes+100]) // The last sector is short.
+	for sector := range int64(41) {
+		p.Mark(sector*sectorBytes+7, 0)
+		p.Retag(sector*sectorBytes, uint64(sector)+100)
+	}
+	guards := guardsOf(&p)
+	guards[sumsOffset+3*rowBytes+6]++
+	r := Restore(make([]byte, 42*sectorBytes), guards, someSeed)
+	for sector := range 42 {
+		end, tag, isKnown := r.Sector(sector * sectorBytes)
+		if want := sector%columns != 3 && sector < 41; isKnown != want || (want && tag != uint64(sector)+100) || end != (sector+1)*sectorBytes {
+			t.Errorf("sector %d ends at %d, and has the tag %d (known: %t, want %t)", sector, end, tag, isKnown, want)
+		}
+	}
+	if _, _, found := r.NextMark(0); found {
+		t.Error("NextMark has returned the mark of a lost sector")
+	}
+}
+
+func TestPackedCopiesFillEachOther(t *testing.T) {
+	file, p := marked()
+	guards := guardsOf(p)
+	const start, end = 1000, 2 * StripeBytes
+	without := func(first, next int) Restored {
+		damaged := bytes.Clone(file)
+		clear(damaged[first*sectorBytes : next*sectorBytes])
+		return Restore(damaged, guards, someSeed).Part(start, end)
+	}
+	own, packed := without(10, 110), without(100, 200).Pack(someSeed)
+	for name, wrong := range map[string]Restored{
+		"another seed": Unpack(packed, someSeed+1), "a short one": Unpack(packed[:len(packed)-1], someSeed),
+		"a wrong head": Unpack(append([]byte{packed[0] - 1}, packed[1:]...), someSeed),
+	} {
+		if own.Fill(0, wrong) {
+			t.Fatalf("%s has vouched for some bytes", name)
+		}
+	}
+	other := Unpack(packed, someSeed)
+	if !own.Fill(0, other) || own.Fill(0, other) {
+		t.Fatal("want a gain from the first Fill, and none from the second")
+	}
+	from, to := 100*sectorBytes-start, 110*sectorBytes-start
+	if own.FirstLost(0) != from || own.firstSound(from) != to || own.FirstLost(to) != len(own.Bytes) || !bytes.Equal(own.Bytes[:from], file[start:][:from]) {
+		t.Errorf("got the lost bytes %v, want only the sectors 100 to 109", own.lost)
+	}
+	if at, tag, _ := own.NextMark(20*sectorBytes - start); start+at != 10500 || tag != 1<<37+10500 {
+		t.Errorf("got the mark %x at %d, want the other copy's at 10500", tag, start+at)
+	}
+}

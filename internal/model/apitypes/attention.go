@@ -72,8 +72,9 @@ type Case struct {
 	// ClockAhead is that broker's Broker.ClockAhead, for ReasonWrongClock.
 	ClockAhead int64 `json:"clock_ahead,omitempty"`
 	// For ReasonDamaged, Messages counts the lost messages, and File keeps their bytes on Broker. Cause is
-	// SetAside.Definitions.
-	File string `json:"file,omitempty"`
+	// SetAside.Definitions, and AtLeast is SetAside.AtLeast. A case without a file counts the gaps of a stream.
+	File    string `json:"file,omitempty"`
+	AtLeast bool   `json:"at_least,omitempty"`
 	// For ReasonZoneRisk, Groups lists the groups that would have no majority without Zone.
 	Zone   string   `json:"zone,omitempty"`
 	Groups []uint32 `json:"groups,omitempty"`

@@ -110,7 +110,7 @@ type SetAside struct {
 	Queue    string `json:"queue,omitempty"`
 	Messages uint64 `json:"messages,omitempty"`
 	File     string `json:"file"` // keeps the damaged bytes
-	// AtLeast is set if the same file has messages that can't be counted, which may be this queue's too.
+	// AtLeast is set if the queue may have lost further messages, which no listed loss counts.
 	AtLeast bool `json:"at_least,omitempty"`
 	// Definitions says what the damage has done to the definitions.
 	Definitions string `json:"definitions,omitempty"`
@@ -122,6 +122,9 @@ const (
 	ChangeInDoubt = "change_in_doubt" // the damage may have taken the last changes
 	QueueDeclared = "queue_declared"  // the broker has declared a queue for the sake of its messages
 )
+
+// IsUncounted reports whether the loss stands for an unknown number of messages, of any queue.
+func (s SetAside) IsUncounted() bool { return s.Queue == "" && s.Definitions == "" }
 
 func (s SetAside) String() string {
 	const check = "check the users and their permissions, because a deleted user or a withdrawn right may be back; the bytes are in "

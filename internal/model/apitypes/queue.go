@@ -94,6 +94,8 @@ type Queue struct {
 	// CountsUnknown is set if the queue's group has no majority, or if no leader confirms that the queue is empty. The API
 	// then leaves the counts out, as RabbitMQ does.
 	CountsUnknown bool `json:"counts_unknown,omitempty"`
+	// DamagedAtLeast is set if the count of damaged messages is only a lower bound.
+	DamagedAtLeast bool `json:"damaged_at_least,omitempty"`
 	// Stale is set if the leader did not answer. The counters then have their last known values.
 	Stale bool `json:"-"`
 	// Epoch changes when the queue's leader or group changes. Such a change may leave some deliveries and

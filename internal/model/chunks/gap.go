@@ -42,10 +42,14 @@ type Probe struct {
 	// Oldest is the time of the segment's first chunk. It tells a stream from an earlier one with the same id.
 	Oldest int64
 	At     Edge
+	// Stripe asks only for the sound sectors in one stripe of the segment's parity, unless it is 0. It counts from 1.
+	Stripe uint64
 }
 
 // Finding answers a Probe.
 type Finding struct {
 	Data []byte // the verified chunks that begin at the edge
 	Gap  Gap    // if there are none: the replica has no good chunk in this gap, which begins at the edge
+	// Remains answers a probe for a stripe. Package baddisk packs and verifies it.
+	Remains []byte
 }

@@ -12,10 +12,11 @@ import (
 // A thin payload is what is left of an entry once most of its messages have gone. It keeps the others, so that their
 // Refs stay valid. Nobody applies it. Its integers are little-endian:
 //
-//	0xff "THN" | size of the head 1 | head | messages 4 | { Ref.Offset 4 | end in "contents" 4 }… | contents
+//	0xff "THN" | size of the head 1 | head | messages 4 | { Ref.Offset 4 | end in "contents" 4 }… | contents | copy
 //
-// The offsets ascend. The head stands for the entry's first bytes, which are no message. All but the contents is
-// the payload's directory.
+// The offsets ascend. The head stands for the entry's first bytes, which are no message. All before the contents is
+// the payload's directory. The copy repeats it, so that a run of damage which takes both has also taken all messages.
+// It is absent if the contents fit into a sector. Release 0.7.0 neither writes nor reads it.
 const (
 	thinMagic = "\xffTHN" // A batch begins with its version, which is 1.
 	// thinRow is what a thin payload adds to each message, in bytes.
@@ -33,11 +34,16 @@ func IsThin(payload []byte) bool {
 // Thin returns a new payload with only the given messages of another one, which may be thin already. It leaves out those
 // that the payload has dropped before. REQUIRES: the offsets ascend strictly, and the head has at most 255 bytes.
 func Thin(payload, head []byte, keep []Ref) ([]byte, error) {
+	return ThinFrom(func(r Ref) ([]byte, error) { return r.In(payload) }, head, keep)
+}
+
+// ThinFrom is like Thin, but gets each message from a callback.
+func ThinFrom(read func(Ref) ([]byte, error), head []byte, keep []Ref) ([]byte, error) {
 	var rows []byte
 	var contents [][]byte
 	end := uint32(0)
 	for _, r := range keep {
-		content, err := r.In(payload)
+		content, err := read(r)
 		if errors.Is(err, ErrNotFound) {
 			continue // A mirror can get its entries from a leader that is further on.
 		}
@@ -50,7 +56,11 @@ func Thin(payload, head []byte, keep []Ref) ([]byte, error) {
 	}
 	start := append(append([]byte(thinMagic), byte(len(head))), head...)
 	start = binary.LittleEndian.AppendUint32(start, uint32(len(contents)))
-	return bytes.Join(append([][]byte{start, rows}, contents...), nil), nil
+	parts := append([][]byte{start, rows}, contents...)
+	if end > SectorBytes {
+		parts = append(parts, start, rows)
+	}
+	return bytes.Join(parts, nil), nil
 }
 
 // Directory tells where a thin payload has its messages.
@@ -90,7 +100,16 @@ func (d Directory) Find(r Ref) (start uint64, err error) {
 	if start+uint64(r.Size) != uint64(field(row, 4)) {
 		return 0, fmt.Errorf("%w: the message at %d of entry %d doesn't have %d bytes", ErrContent, r.Offset, r.Index, r.Size)
 	}
-	return uint64(len(thinMagic)+1+len(d.Head)+4+len(d.rows)) + start, nil
+	return d.size() + start, nil
+}
+
+func (d Directory) size() uint64 { return uint64(len(thinMagic) + 1 + len(d.Head) + 4 + len(d.rows)) }
+
+func (d Directory) contentBytes() uint64 {
+	if len(d.rows) == 0 {
+		return 0
+	}
+	return uint64(binary.LittleEndian.Uint32(d.rows[len(d.rows)-4:]))
 }
 
 // inThin implements In. A Ref to the entry's first bytes gets the head, followed by zeros.

@@ -8,6 +8,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/api/sampling"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
+	"github.com/mirrormq/mirrormq/internal/model/figures"
 )
 
 // queueViewer returns a function that builds a queue's view with the requested history. If the
@@ -59,6 +60,9 @@ func (s *queueHandlers) queueView(q *apitypes.Queue, w sampling.Windows) apitype
 	v.MessagesDetails, v.ReadyDetails, v.UnackedDetails, v.DelayedDetails = &all, &ready, &unacked, &delayed
 	v.MessageStats = r.Stats(&q.Counters)
 	v.Attention = r.Attention()
+	inGaps, hasUncounted := s.sampler.DamageOf(q.Key())
+	v.Removed[figures.Damaged] += inGaps
+	v.DamagedAtLeast = hasUncounted
 	if !q.Oldest.IsZero() {
 		v.OldestAge = max(time.Since(q.Oldest), 0).Milliseconds()
 	}

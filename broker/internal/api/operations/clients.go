@@ -69,7 +69,7 @@ func (s *Source) ClientCases(now time.Time) apitypes.ClientCases {
 		return nil
 	}
 	cases := s.messaging.ClientCases(now)
-	cases[apitypes.ReasonDamaged] = damageCases(s.Name, s.Log())
+	cases[apitypes.ReasonDamaged] = damageCases(s)
 	cases[apitypes.ReasonReaderBehind] = s.readersBehind()
 	cases[apitypes.ReasonUnroutable] = slices.DeleteFunc(cases[apitypes.ReasonUnroutable], s.isCured)
 	return cases

@@ -257,13 +257,30 @@ func (s *Source) Log() apitypes.Log {
 	return log
 }
 
-// damageCases returns the messages that a broker has set aside, and the gaps in its streams.
-func damageCases(broker string, log apitypes.Log) (cases []apitypes.Case) {
-	for _, one := range log.SetAside {
-		cases = append(cases, apitypes.Case{Vhost: one.Vhost, Queue: one.Queue, Messages: one.Messages, Broker: broker, File: one.File, Cause: one.Definitions})
+// damageCases returns the messages that this broker has set aside, and a case for each stream with gaps.
+func damageCases(s *Source) (cases []apitypes.Case) {
+	if !s.isOpen.Load() {
+		return nil
 	}
-	for _, gap := range log.StreamGaps {
-		cases = append(cases, apitypes.Case{Vhost: gap.Vhost, Queue: gap.Queue, Messages: gap.Last - gap.First + 1, Broker: broker})
+	for _, one := range s.Damage.Notes.List() {
+		cases = append(cases, apitypes.Case{
+			Vhost: one.Vhost, Queue: one.Queue, Messages: one.Messages, AtLeast: one.AtLeast, Broker: s.Name, File: one.File, Cause: one.Definitions,
+		})
+	}
+	var missing map[entry.QueueID]uint64
+	for _, g := range s.QueueGroups.All() {
+		if files := g.Streams(); files != nil {
+			for _, m := range files.Missing() {
+				base.Put(&missing, m.Queue, missing[m.Queue]+m.Next-m.First)
+			}
+		}
+	}
+	for id, count := range base.InKeyOrder(missing) {
+		s.View(func(state *topology.State) {
+			if q := state.QueueByID(id); q != nil {
+				cases = append(cases, apitypes.Case{Vhost: q.Vhost, Queue: q.Name, Messages: count, Broker: s.Name})
+			}
+		})
 	}
 	return cases
 }

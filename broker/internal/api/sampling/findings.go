@@ -272,6 +272,22 @@ func (s *Sampler) QueueAttention(name apitypes.QueueName) []apitypes.Attention {
 	return f.withCases()
 }
 
+// DamageOf returns the messages in a stream's gaps, as of the last round. It also reports whether the queue may have
+// lost messages that nobody has counted.
+func (s *Sampler) DamageOf(name apitypes.QueueName) (inGaps uint64, hasUncounted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.mu.cases.damaged {
+		switch {
+		case c.Queue == "" && c.Cause == "":
+			hasUncounted = true
+		case c.Vhost == name.Vhost && c.Queue == name.Name && c.File == "":
+			inGaps = max(inGaps, c.Messages) // Each replica reports the gaps.
+		}
+	}
+	return inGaps, hasUncounted
+}
+
 // StandbyAttention returns the finding for the standbys that are far behind, or nil if none is.
 func StandbyAttention(standbys []apitypes.Standby) []apitypes.Attention {
 	a := apitypes.Attention{Reason: apitypes.ReasonStandbyLags, Advice: "Check the standby's disk, the line to it, and the limit of mirrormq standby limit."}

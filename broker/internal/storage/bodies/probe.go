@@ -45,6 +45,9 @@ func (s *Source) probe(ctx context.Context, from string, g entry.GroupID, r grou
 	if err != nil {
 		return chunks.Finding{}, err
 	}
+	if r.Stripe > 0 {
+		return chunks.Finding{Remains: a.Bytes}, nil
+	}
 	if gap, isGap := a.Last.Gap(r.At); isGap {
 		return chunks.Finding{Gap: gap}, nil
 	}
@@ -72,6 +75,9 @@ func (s *Source) sendFinding(to string, m groupmsg.Message, r groupmsg.ProbeRequ
 	found, err := group.Streams().Probe(r.Probe)
 	if err != nil {
 		return err
+	}
+	if r.Stripe > 0 {
+		return s.sendPieces(to, m, chunks.Run{Data: found.Remains})
 	}
 	if len(found.Data) == 0 {
 		return s.sendPiece(to, m, groupmsg.GapPiece(found.Gap))

@@ -4,9 +4,10 @@
 // and for each reader that needs the entry:
 //
 //  1. It asks the group's other replicas for the entry, and stores the first good copy.
-//  2. If none sends one, it lets the log correct the entry, with its parity or its second checksum.
+//  2. If none sends one, it lets the log correct the entry, with its parity, its second checksum, or the sound
+//     parts of the other replicas' damaged copies.
 //  3. While a replica has not answered, it tries again. That replica may have the only good copy.
-//  4. Otherwise the messages in the damaged sectors are lost, or all if the entry has no parity. The Mender copies the
+//  4. Otherwise the messages are lost that no copy has sound, or all if no copy has a parity. The Mender copies the
 //     entry's bytes to the log's directory "damaged". The group's leader names the queues of those messages in a note
 //     beside them (Notes), and commits the op queue.Discard.
 //  5. A checkpoint lets the log drop the entry, or keep a thin one with the sound messages. A mirror that still lacks the

@@ -98,7 +98,8 @@ func (m *Mender) reveal(ctx context.Context, g entry.GroupID, damaged []uint64) 
 func (m *Mender) repairOnce(ctx context.Context, k key) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	return m.repair(ctx, k)
+	_, err := m.repair(ctx, k)
+	return err
 }
 
 // withNode calls f on the loop of a group's replica, and waits for that.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mirrormq/mirrormq/broker/internal/storage/bodies"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/gateway"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queuegroup"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -48,7 +49,7 @@ type Config struct {
 	Notes    *Notes
 	Groups   *base.Table[entry.GroupID, *queuegroup.Group]
 	// Fetch is bodies.Source.FetchEntry.
-	Fetch       func(ctx context.Context, g entry.GroupID, at entry.Position) (e entry.Entry, found bool, silence error)
+	Fetch       func(ctx context.Context, g entry.GroupID, at entry.Position) (found bodies.Fetched, silence error)
 	FormatLevel func() uint64
 	// Checkpoint asks a group for a checkpoint that waits for no mirror.
 	Checkpoint func(entry.GroupID)
@@ -126,12 +127,12 @@ func (m *Mender) try(ctx context.Context, k key) error {
 	if m.Suspects.isLost(k) {
 		return errSetAside
 	}
-	err := m.repair(ctx, k)
+	copies, err := m.repair(ctx, k)
 	if !isOver(err) && m.awaitsReplay(ctx, k) {
 		return fmt.Errorf("%w: %s", errAwaitsReplay, err.Error()) // The cause decides nothing here: see hidden.go.
 	}
 	if errors.Is(err, errNoCopy) {
-		err = m.setAside(ctx, k)
+		err = m.setAside(ctx, k, copies)
 	}
 	if isOver(err) {
 		m.Suspects.remove(k)
@@ -149,38 +150,57 @@ func (m *Mender) awaitsReplay(ctx context.Context, k key) bool {
 	return err != nil || applied < k.index
 }
 
-// repair takes the steps 1 to 3 of the package comment. It never waits for the group's loop.
-func (m *Mender) repair(ctx context.Context, k key) error {
+// repair takes the steps 1 to 3 of the package comment. It never waits for the group's loop. With errNoCopy, it returns
+// what the other replicas have left of the entry.
+func (m *Mender) repair(ctx context.Context, k key) (others log.Copies, err error) {
 	_, damage := m.Log.ReadEntry(k.group, k.index, nil)
 	if !errors.Is(damage, log.ErrDamaged) {
-		return damage
+		return nil, damage
 	}
-	silence := errLevel
+	found, silence := bodies.Fetched{}, errLevel
 	if m.FormatLevel() >= topology.MendLevel {
 		term, _ := m.Log.Term(k.group, k.index) // It is 0 below the floor.
-		var e entry.Entry
-		var found bool
-		e, found, silence = m.Fetch(ctx, k.group, entry.Position{Term: term, Index: k.index})
-		if found && entry.IsThin(e.Payload) && k.index > m.Log.Floor(k.group).Index {
-			m.Checkpoint(k.group)
-			return fmt.Errorf("%w: %w", damage, errThin)
-		}
-		if found {
-			return m.Log.Replace(k.group, e)
-		}
+		found, silence = m.Fetch(ctx, k.group, entry.Position{Term: term, Index: k.index})
+	}
+	if found.Good != nil && entry.IsThin(found.Good.Payload) && k.index > m.Log.Floor(k.group).Index {
+		m.Checkpoint(k.group)
+		return nil, fmt.Errorf("%w: %w", damage, errThin)
+	}
+	if found.Good != nil {
+		return nil, m.Log.Replace(k.group, *found.Good)
 	}
 	damage = m.Log.Correct(k.group, k.index)
+	if errors.Is(damage, log.ErrDamaged) && len(found.Damaged) > 0 {
+		others, damage = m.merge(k, found.Damaged)
+	}
 	switch {
 	case !errors.Is(damage, log.ErrDamaged):
-		return damage
+		return nil, damage
 	case silence != nil:
-		return fmt.Errorf("%w; a replica that doesn't answer may have a good copy: %w", damage, silence)
+		return nil, fmt.Errorf("%w; a replica that doesn't answer may have a good copy: %w", damage, silence)
 	}
-	return fmt.Errorf("%w: %w", damage, errNoCopy)
+	return others, fmt.Errorf("%w: %w", damage, errNoCopy)
+}
+
+// merge corrects an entry with the sound parts of other replicas. It returns those that are known to be of this entry.
+func (m *Mender) merge(k key, found []bodies.DamagedCopy) (others log.Copies, err error) {
+	own, err := m.Log.Remains(k.group, k.index)
+	if err != nil {
+		return nil, err
+	}
+	for _, other := range found {
+		if other.IsCommitted || other.Term == own.Term {
+			others = append(others, other.Remains)
+		}
+	}
+	if err := m.Log.Merge(k.group, own, others); err != nil {
+		return nil, err
+	}
+	return others, m.Log.Correct(k.group, k.index)
 }
 
 // setAside takes the steps 4 and 5 of the package comment.
-func (m *Mender) setAside(ctx context.Context, k key) error {
+func (m *Mender) setAside(ctx context.Context, k key, others log.Copies) error {
 	m.settingAside.Lock()
 	defer m.settingAside.Unlock()
 	kept, err := m.Log.SetAside(k.group, k.index)
@@ -192,12 +212,13 @@ func (m *Mender) setAside(ctx context.Context, k key) error {
 		if err != nil {
 			return err
 		}
-		sound, err := m.discard(ctx, k, kept, remains)
+		copies := append(log.Copies{remains}, others...)
+		sound, err := m.discard(ctx, k, kept, copies)
 		if err != nil {
 			return err
 		}
 		if len(sound) > 0 {
-			return keepOnly(m.Log, k.group, remains, sound)
+			return keepOnly(m.Log, k.group, copies, sound)
 		}
 	}
 	m.Checkpoint(k.group)
@@ -205,13 +226,13 @@ func (m *Mender) setAside(ctx context.Context, k key) error {
 	return errSetAside
 }
 
-// discard removes an entry's lost messages from all queues, and returns the others.
-func (m *Mender) discard(ctx context.Context, k key, kept string, remains log.Remains) (sound []entry.Ref, err error) {
+// discard removes an entry's lost messages from all queues, and returns the others. The first copy is this replica's.
+func (m *Mender) discard(ctx context.Context, k key, kept string, copies log.Copies) (sound []entry.Ref, err error) {
 	g := m.Groups.Get(k.group)
 	if g == nil {
 		return nil, errAwaitsLeader
 	}
-	sound, hasLost, err := soundMessages(ctx, g, remains)
+	sound, hasLost, err := soundMessages(ctx, g, copies)
 	if err != nil {
 		return nil, err
 	}
@@ -227,33 +248,33 @@ func (m *Mender) discard(ctx context.Context, k key, kept string, remains log.Re
 	if err != nil || len(holders) == 0 {
 		return nil, errors.Join(errAwaitsLeader, err)
 	}
-	if err := m.Notes.write(kept, k.group, lossesOf(holders, kept), rowsOf(holders, remains.Find)...); err != nil {
+	if err := m.Notes.write(kept, k.group, lossesOf(holders, kept), rowsOf(holders, copies[0].Find)...); err != nil {
 		return nil, err
 	}
 	if err := g.Operator.Discard(ctx, damage); err != nil {
 		return nil, err
 	}
-	sound, hasLost, err = soundMessages(ctx, g, remains)
+	sound, hasLost, err = soundMessages(ctx, g, copies)
 	if hasLost {
 		return nil, errAwaitsLeader // A queue that is moving has some of the messages too.
 	}
 	return sound, err
 }
 
-// soundMessages returns the messages that a replica has in the sound parts of an entry, and whether it has others.
-func soundMessages(ctx context.Context, g *queuegroup.Group, remains log.Remains) (sound []entry.Ref, hasLost bool, err error) {
-	all, isApplied, err := g.Operator.MessagesIn(ctx, remains.Index)
+// soundMessages returns the messages that a replica needs and the copies of an entry have, and whether it needs others.
+func soundMessages(ctx context.Context, g *queuegroup.Group, copies log.Copies) (sound []entry.Ref, hasLost bool, err error) {
+	all, isApplied, err := g.Operator.MessagesIn(ctx, copies[0].Index)
 	if !isApplied {
 		return nil, false, errors.Join(errAwaitsReplay, err)
 	}
-	sound = slices.DeleteFunc(all, func(ref entry.Ref) bool { return !remains.Has(ref) })
+	sound = slices.DeleteFunc(all, copies.Lacks)
 	return sound, len(sound) < len(all), err
 }
 
-// keepOnly replaces a damaged entry by a thin one with the given messages.
-func keepOnly(l *log.Log, g entry.GroupID, remains log.Remains, sound []entry.Ref) (err error) {
-	e := remains.Entry
-	if e.Payload, err = queue.ThinDamaged(e.Payload, remains.FirstLost(0), sound); err != nil {
+// keepOnly replaces a damaged entry by a thin one with the given messages. The first copy is this replica's.
+func keepOnly(l *log.Log, g entry.GroupID, copies log.Copies, sound []entry.Ref) (err error) {
+	e := copies[0].Entry
+	if e.Payload, err = entry.ThinFrom(copies.Read, queue.ShortHead(copies[0].Head()), sound); err != nil {
 		return err
 	}
 	return l.Replace(g, e)
@@ -271,7 +292,7 @@ func (l RaftLog) Read(g entry.GroupID, lo, hi, maxBytes uint64) ([]entry.Entry, 
 	if !errors.Is(err, log.ErrDamaged) {
 		return entries, err
 	}
-	if !isOver(persist(l.Mender.Context, func(ctx context.Context) error { return l.Mender.repair(ctx, key{g, lo}) })) {
+	if !isOver(persist(l.Mender.Context, func(ctx context.Context) error { return l.Mender.repairOnce(ctx, key{g, lo}) })) {
 		return nil, err
 	}
 	return l.EarlyLog.Read(g, lo, hi, maxBytes)

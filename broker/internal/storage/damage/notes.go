@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -29,7 +30,7 @@ const (
 
 // Notes names the lost messages. A file of damaged bytes has a note for each group that it has hit: FILE.GROUP.json, a list
 // of apitypes.SetAside. So a loss is shown, also after a restart, until an operator deletes the file or the note.
-// FILE.GROUP.csv has a row for each known message, for the operator. Notes is safe for concurrent use.
+// FILE.GROUP.csv has a row for each counted message, for the operator. Notes is safe for concurrent use.
 type Notes struct {
 	files  files.System
 	dir    string
@@ -74,6 +75,9 @@ func rowsOf(holders []queue.Holder, find func(entry.Ref) (start int, sound []byt
 				h.Vhost, h.Name, cell(uint64(m.ID)), cell(uint64(start)), cell(uint64(m.Ref.Size)),
 				string(content.Exchange), string(content.RoutingKey), string(id),
 			})
+		}
+		for range h.Count - uint64(len(h.Messages)) {
+			rows = append(rows, append([]string{h.Vhost, h.Name}, make([]string, len(columns)-2)...))
 		}
 	}
 	return rows
@@ -137,7 +141,8 @@ func (n *Notes) read(path string) (losses []apitypes.SetAside) {
 	return losses
 }
 
-// List returns the first losses whose bytes are still kept. It removes the notes and the lists of the others.
+// List returns the first losses whose bytes are still kept. It removes the notes and the lists of the others. Each count
+// is a lower bound if the list is cut short, or has messages that can't be counted.
 func (n *Notes) List() (losses []apitypes.SetAside) {
 	if !n.any.Load() {
 		return nil
@@ -152,6 +157,11 @@ func (n *Notes) List() (losses []apitypes.SetAside) {
 			_ = n.files.Remove(path) // The next call tries again.
 		} else if suffix == noteSuffix {
 			losses = append(losses, n.read(path)...)
+		}
+	}
+	if len(losses) >= maxListed || slices.ContainsFunc(losses, apitypes.SetAside.IsUncounted) {
+		for i := range losses {
+			losses[i].AtLeast = losses[i].Messages > 0
 		}
 	}
 	return losses

@@ -64,3 +64,13 @@ func TestACountBesideUncountedMessagesIsALowerBound(t *testing.T) {
 	testsupport.ExpectText(t, "the losses", losses, "has lost at least 1 of its messages")
 	testsupport.ExpectText(t, "the losses", losses, "can't be counted")
 }
+
+func TestEachCountIsALowerBoundWhileSomeMessagesAreUncounted(t *testing.T) {
+	dir := t.TempDir()
+	notes := OpenNotes(files.OS, dir, slog.New(slog.DiscardHandler))
+	for name, loss := range map[string]apitypes.SetAside{"a": {Queue: "q", Messages: 5}, "b": {}} {
+		testsupport.Must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+		testsupport.Must(t, notes.write(filepath.Join(dir, name), 1, []apitypes.SetAside{loss}))
+	}
+	testsupport.ExpectText(t, "the losses", fmt.Sprint(notes.List()), "has lost at least 5 of its messages")
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/internal/model/figures"
@@ -34,8 +35,9 @@ type Salvage struct {
 
 	tail    *queue.Tail // applies the entries after the first lost one
 	effects queue.Effects
-	damaged []uint64 // the indexes of the entries of which it has applied the remains
-	dated   uint64   // the index at which timeAfter has stopped
+	tally   queue.Tally
+	damaged map[uint64]string // the entries of which it has applied the remains, with the files that keep their bytes
+	dated   uint64            // the index at which timeAfter has stopped
 }
 
 // IsNeeded reads the entries above the group's checkpoint, and corrects what it can. It reports whether an entry is
@@ -77,7 +79,10 @@ func readAround(l *log.Log, g entry.GroupID, next, last uint64, good func(log.En
 // Run applies all readable entries to State, and writes a checkpoint, which it describes. After a crash it can run again.
 func (s *Salvage) Run() (raftgroup.CheckpointInfo, error) {
 	_, last, _ := s.Log.Bounds(s.Group)
-	if err := readAround(s.Log, s.Group, s.State.Applied()+1, last.Index, s.apply, s.applyRemains); err != nil {
+	if err := readAround(s.Log, s.Group, s.State.Applied()+1, last.Index, s.applySound, s.applyRemains); err != nil {
+		return raftgroup.CheckpointInfo{}, err
+	}
+	if err := s.nameLosses(); err != nil {
 		return raftgroup.CheckpointInfo{}, err
 	}
 	at, err := extend(s.Log, s.Group, 0)
@@ -98,7 +103,7 @@ func (s *Salvage) Run() (raftgroup.CheckpointInfo, error) {
 // thin entries. After a crash in between, the Mender does the same.
 func (s *Salvage) keepSound() error {
 	references := s.State.References()
-	for _, index := range s.damaged {
+	for index := range base.InKeyOrder(s.damaged) {
 		sound := references.Of(index)
 		if len(sound) == 0 {
 			continue
@@ -107,14 +112,22 @@ func (s *Salvage) keepSound() error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(sound, func(ref entry.Ref) bool { return !remains.Has(ref) }) {
+		copies := log.Copies{remains}
+		if slices.ContainsFunc(sound, copies.Lacks) {
 			continue // The damage has grown, and the Mender must remove more messages.
 		}
-		if err := keepOnly(s.Log, s.Group, remains, sound); err != nil {
+		if err := keepOnly(s.Log, s.Group, copies, sound); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s *Salvage) applySound(e log.Entry) error {
+	if e.Kind == 0 {
+		s.tally.AddSound(e.Payload, s.Log.PositionOf(s.Group, e.Index))
+	}
+	return s.apply(e)
 }
 
 func (s *Salvage) apply(e log.Entry) error {
@@ -130,7 +143,7 @@ func (s *Salvage) apply(e log.Entry) error {
 	return err
 }
 
-// applyRemains applies the sound ops of a damaged entry, and names the messages of the others.
+// applyRemains applies the sound ops of a damaged entry.
 func (s *Salvage) applyRemains(index uint64) error {
 	if err := s.beginTail(); err != nil || !s.Log.Has(s.Group, index) { // A hole has its own note.
 		return err
@@ -143,16 +156,34 @@ func (s *Salvage) applyRemains(index uint64) error {
 	if err != nil {
 		return err
 	}
-	hit, err := s.tail.ApplyRemains(index, remains.Payload, remains, func() int64 { return s.timeAfter(index) }, &s.effects)
-	if err != nil {
+	batch := queue.DamagedBatch{Remains: remains, Index: index, Payload: remains.Payload, Position: s.Log.PositionOf(s.Group, index)}
+	if err := s.tail.ApplyRemains(batch, &s.tally, func() int64 { return s.timeAfter(index) }, &s.effects); err != nil {
 		return err
 	}
 	s.Streams.Apply(s.effects.Streams, index)
-	s.damaged = append(s.damaged, index)
-	for _, h := range hit.Holders {
-		s.Removed = append(s.Removed, queue.Removed{Queue: h.Queue, Why: figures.Damaged, N: h.Count})
+	base.Put(&s.damaged, index, kept)
+	return nil
+}
+
+// nameLosses writes a note for each damaged entry that may have lost messages.
+func (s *Salvage) nameLosses() error {
+	if len(s.damaged) > 0 {
+		s.Notes.logger.Warn("the broker goes on behind damaged entries, whose acks are lost: check the disk", "group", s.Group, "entries", len(s.damaged))
 	}
-	return s.Notes.write(kept, s.Group, lossesOfHit(hit, kept), rowsOf(hit.Holders, remains.Find)...)
+	for _, hit := range s.tally.Hits(s.State) {
+		for _, h := range hit.Holders {
+			s.Removed = append(s.Removed, queue.Removed{Queue: h.Queue, Why: figures.Damaged, N: h.Count})
+		}
+		remains, err := s.Log.Remains(s.Group, hit.Index)
+		if err != nil {
+			return err
+		}
+		kept := s.damaged[hit.Index]
+		if err := s.Notes.write(kept, s.Group, lossesOfHit(hit, kept), rowsOf(hit.Holders, remains.Find)...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // lossesOfHit is like lossesOf, and adds the messages that can't be counted.
@@ -161,7 +192,7 @@ func lossesOfHit(hit queue.Hit, kept string) []apitypes.SetAside {
 	for i := range losses {
 		losses[i].AtLeast = hit.HasUnknown
 	}
-	if hit.HasUnknown || len(losses) == 0 {
+	if hit.HasUnknown {
 		losses = append(losses, apitypes.SetAside{File: kept})
 	}
 	return losses

@@ -121,7 +121,7 @@ var messages = map[string]Message{
 	"fetched":               someFetch.Answer(Piece{Offset: 7, Data: someBytes}),
 	"fetched-chunks":        someFetch.Answer(RunPiece(someRun, 0, 2)),
 	"gap-piece":             someFetch.Answer(GapPiece(someGap)),
-	"fetched-entry":         someFetch.Answer(EntryPiece(someEntry, 1, 2)),
+	"fetched-entry":         someFetch.Answer(EntryPiece(someEntry, EntryState{}, 1, 2)),
 	"fetched-gone":          someFetch.Failure(log.ErrNotFound),
 	"fetched-failed":        someFetch.Failure(errors.New("why")),
 	"copy":                  someCopy,
@@ -298,10 +298,12 @@ func TestPiecesDescribeTheirData(t *testing.T) {
 	_, isRunAGap := piece("fetched-chunks").Gap(someGap.From)
 	size, err := piece("copied-size-delayed").BacklogSize()
 	testsupport.Must(t, err)
+	good, ofGood := piece("fetched-entry").Entry(5, someBytes)
+	_, ofDamaged := EntryPiece(someEntry, EntryState{true, true}, 0, 2).Entry(5, someBytes)
 	for _, pair := range [][2]any{
 		{piece("fetched-chunks").Run(someBytes), someRun},
 		{gap, someGap}, {isGap, true}, {isRunAGap, false},
-		{piece("fetched-entry").Entry(5, someBytes), someEntry},
+		{good, someEntry}, {ofGood, EntryState{}}, {ofDamaged, EntryState{true, true}},
 		{size, BacklogSize{7, 9, 10, 11}},
 		{piece("fetched").Err(), nil},
 		{piece("fetched-gone").Err(), ErrNoMessage},

@@ -98,16 +98,26 @@ func (p Piece) Gap(from chunks.Edge) (chunks.Gap, bool) {
 	return chunks.Gap{From: from, To: to, Time: int64(n[7])}, to.Slot > from.Slot && to.Position > from.Position && to.Offset > from.Offset
 }
 
-// EntryPiece returns the piece that carries e.Payload[from:to], and the entry's term and kind.
-func EntryPiece(e entry.Entry, from, to int) Piece {
-	return Piece{Offset: from, Total: len(e.Payload), Data: e.Payload[from:to], description: []uint64{e.Term, uint64(e.Kind)}}
+// EntryState describes the entry in an answer.
+type EntryState struct {
+	IsDamaged   bool // the payload comes from log.Remains.Pack
+	IsCommitted bool // counts only for a damaged entry
+}
+
+// EntryPiece returns the piece that carries e.Payload[from:to], and the entry's term, kind and state.
+func EntryPiece(e entry.Entry, state EntryState, from, to int) Piece {
+	description := []uint64{e.Term, uint64(e.Kind)}
+	if state.IsDamaged {
+		description = append(description, flagBits(true, state.IsCommitted))
+	}
+	return Piece{Offset: from, Total: len(e.Payload), Data: e.Payload[from:to], description: description}
 }
 
 // Entry rebuilds an entry from any of its pieces, and the joined bytes of all.
-func (p Piece) Entry(index uint64, payload []byte) entry.Entry {
-	var n [2]uint64
+func (p Piece) Entry(index uint64, payload []byte) (entry.Entry, EntryState) {
+	var n [3]uint64
 	copy(n[:], p.description)
-	return entry.Entry{Term: n[0], Index: index, Kind: uint8(n[1]), Payload: payload}
+	return entry.Entry{Term: n[0], Index: index, Kind: uint8(n[1]), Payload: payload}, EntryState{n[2]&1 != 0, n[2]&2 != 0}
 }
 
 // BacklogSize holds the totals of a backlog. Delayed counts the messages that wait for their time or for a retry.

@@ -69,7 +69,9 @@ func (f *frame) chunkRequest() ChunkRequest {
 }
 
 // ProbeRequest asks what a replica's files hold at the place where the sender's stream is damaged. The answer is a run
-// of intact chunks (RunPiece), or a series of chunks that the replica lacks too (GapPiece).
+// of intact chunks (RunPiece), or a series of chunks that the replica lacks too (GapPiece). If the request names a
+// stripe, the run's bytes are chunks.Finding.Remains. Release 0.7.0 ignores the stripe, and its answer then vouches for
+// no sector.
 type ProbeRequest struct {
 	chunks.Probe
 	// Members is the version of the sender's list of the cluster's members. If no replica on that list has the
@@ -78,11 +80,11 @@ type ProbeRequest struct {
 	Members uint64
 }
 
-// A probe has the numbers of a ChunkRequest without MaxBytes, followed by Members.
+// A probe has the numbers of a ChunkRequest, with Stripe for MaxBytes, followed by Members.
 func (r ProbeRequest) frame() frame {
 	return frame{
 		kind: kindFetch, queue: r.Queue, n: 1 << probeFlag,
-		numbers: []uint64{r.At.Offset, uint64(r.Oldest), r.At.Segment, r.At.Slot, r.At.Position, 0, r.Members},
+		numbers: []uint64{r.At.Offset, uint64(r.Oldest), r.At.Segment, r.At.Slot, r.At.Position, r.Stripe, r.Members},
 	}
 }
 
@@ -90,7 +92,7 @@ func (f *frame) probeRequest() ProbeRequest {
 	var n [7]uint64
 	copy(n[:], f.numbers)
 	at := chunks.Edge{Offset: n[0], Place: chunks.Place{Segment: n[2], Slot: n[3], Position: n[4]}}
-	return ProbeRequest{chunks.Probe{Queue: f.queue, Oldest: int64(n[1]), At: at}, n[6]}
+	return ProbeRequest{chunks.Probe{Queue: f.queue, Oldest: int64(n[1]), At: at, Stripe: n[5]}, n[6]}
 }
 
 // EntryRequest asks for a whole entry of the log, which the sender's disk has damaged. It needs format level 8.
