@@ -20,7 +20,8 @@ const formatsPage = "docs/formats.md"
 
 // format is a row of a table in formatsPage.
 type format struct {
-	name, since, code, constant, value, drawn string
+	name, constant, value string
+	files                 []string // the first one has the constant
 }
 
 // noFormats lists constants that are named like format versions, but are not format versions.
@@ -34,28 +35,25 @@ func TestFormatConstantsMatchTheDocs(t *testing.T) {
 	constants := constantsByFile(t)
 	listed := map[string]bool{}
 	for _, f := range readFormats(t) {
-		for _, file := range []string{f.code, f.drawn} {
+		for _, file := range f.files {
 			if _, err := os.Stat(filepath.Join(root, file)); err != nil {
 				t.Errorf("%s: %s: %v", formatsPage, f.name, err)
 			}
 		}
-		if !regexp.MustCompile(`^[0-9a-f]{7,40}$`).MatchString(f.since) {
-			t.Errorf("%s: %s has %q in the column 'since', want a commit hash", formatsPage, f.name, f.since)
-		}
 		if f.constant == "" {
 			continue
 		}
-		at := f.code + " " + f.constant
+		at := f.files[0] + " " + f.constant
 		listed[at] = true
 		c, found := constants[at]
 		value, want := c.value, f.value
 		if last, isLast := strings.CutPrefix(f.value, "up to "); isLast {
-			value, want = c.highest, strings.Trim(last, "`")
+			value, want = c.highest, last
 		}
 		if !found {
 			t.Errorf("%s: %s: there is no constant %s: update the row", formatsPage, f.name, at)
 		} else if value != want {
-			t.Errorf("%s: %s: the constant %s is %s, want %s: a new format needs a row with its commit, and test data in the old format",
+			t.Errorf("%s: %s: the constant %s is %s, want %s: a new format needs a row with its level, and test data in the old format",
 				formatsPage, f.name, at, value, want)
 		}
 	}
@@ -80,16 +78,17 @@ func readFormats(t *testing.T) (formats []format) {
 	testsupport.Must(t, err)
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(strings.Trim(strings.TrimSpace(line), "|"), "|")
-		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| ---") || strings.HasPrefix(line, "| format ") {
+		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| ---") || strings.HasPrefix(line, "| format |") {
 			continue
 		}
-		if len(cells) != 6 {
-			t.Fatalf("%s: %d cells, want 6: %s", formatsPage, len(cells), line)
+		if len(cells) != 3 {
+			t.Fatalf("%s: %d cells, want 3: %s", formatsPage, len(cells), line)
 		}
 		for i := range cells {
-			cells[i] = strings.Trim(cells[i], " `")
+			cells[i] = strings.TrimSpace(strings.ReplaceAll(cells[i], "`", ""))
 		}
-		formats = append(formats, format{cells[0], cells[1], cells[2], cells[3], cells[4], cells[5]})
+		constant, value, _ := strings.Cut(cells[2], " ")
+		formats = append(formats, format{cells[0], constant, value, strings.Split(cells[1], ", ")})
 	}
 	if len(formats) == 0 {
 		t.Fatalf("%s has no formats", formatsPage)
