@@ -73,6 +73,7 @@ export interface Case {
   dead_letters?: boolean;
   mqtt_limit?: MqttLimit;
   file?: string;
+  at_least?: boolean;
   reader?: string;
   missed?: number;
   age?: number;
@@ -125,6 +126,7 @@ export interface Queue {
   segments?: number;
   messages_retried: number;
   messages_removed?: Record<string, number>;
+  damaged_at_least?: boolean;
   dead_letters_delivered: number;
   messages_discarded?: Record<string, number>;
   consumer_timeouts: number;

@@ -138,7 +138,9 @@ const stories: Partial<Record<Attention, (c: Case) => ComponentChildren>> = {
     <>
       {c.queue ? (
         <>
-          <Subject of={c} /> {lostDefinitions[c.cause ?? ""] ?? `has lost ${plural(c.messages ?? 0, "message")}.`}
+          <Subject of={c} />{" "}
+          {lostDefinitions[c.cause ?? ""] ??
+            `has lost ${c.at_least ? "at least " : ""}${plural(c.messages ?? 0, "message")}.`}
         </>
       ) : (
         (lostDefinitions[c.cause ?? ""] ?? "A part of the log was unreadable, and its messages can't be counted.")

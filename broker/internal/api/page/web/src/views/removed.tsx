@@ -34,11 +34,12 @@ export function Removed({ queue: q }: { queue: Queue }) {
   const removed = aboveZero(q.messages_removed);
   const discarded = aboveZero(q.messages_discarded);
   if (removed.length + discarded.length === 0) return null;
+  const bound = (why: string) => (why === "damaged" && q.damaged_at_least ? "at least " : "");
   return (
     <Section title="Removed from the queue">
       <List
         items={[
-          ...removed.map(([why, n]): [string, string] => [reasons[why] ?? why, count(n)]),
+          ...removed.map(([why, n]): [string, string] => [reasons[why] ?? why, bound(why) + count(n)]),
           ["Dead letters delivered", q.dead_letters_delivered > 0 && count(q.dead_letters_delivered)],
           [
             "Discarded",
