@@ -39,7 +39,7 @@ func (d *Dispatcher) Browse(q entry.QueueID, from entry.MessageID, fn func(Brows
 		// In a queue with delayed retry, not every return raises the delivery count. acquired counts all returns.
 		return fn(Browsed{
 			Message: m, Unacked: owned && owner >= firstSlot, EnqueuedAt: d.machine.entries.readySince(dq.state, m),
-			Redelivered: d.redelivered(dq.state, l, id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
+			Redelivered: d.redelivered(dq, l, id, r) || dq.state.acquired(id) > 0, Annotations: dq.state.annotationsOf(id),
 		})
 	})
 }

@@ -164,12 +164,13 @@ func (c *consumer) leaveList() {
 // the cursor is in one of the two tables. So a message is ready if it is requeued, or if it is at or above the
 // cursor and has no owner.
 type dispatchQueue struct {
-	state    *queueState
-	owners   table[uint32]   // for each message that is not ready, its owner: a consumer's slot, or one of the constants below
-	requeued table[uint8]    // requeued messages, which are ready again
-	top      dispatchLevel   // the level of rank 0: the highest priority, but in a quorum queue the default priority
-	lower    []dispatchLevel // the levels of the other priorities, highest first
-	order    *keyOrder       // nil unless the queue is ordered by key
+	state     *queueState
+	owners    table[uint32]   // for each message that is not ready, its owner: a consumer's slot, or one of the constants below
+	requeued  table[uint8]    // requeued messages, which are ready again
+	unapplied table[uint32]   // for each message, how many of its requeues the log lacks: see prompt_requeue.go
+	top       dispatchLevel   // the level of rank 0: the highest priority, but in a quorum queue the default priority
+	lower     []dispatchLevel // the levels of the other priorities, highest first
+	order     *keyOrder       // nil unless the queue is ordered by key
 
 	// serviceQueue holds the consumers that can receive a delivery. It has one list for each consumer
 	// priority, highest first.

@@ -127,16 +127,20 @@ func (d *Dispatcher) deliver(dq *dispatchQueue, l *dispatchLevel, c *consumer, i
 
 // describe builds the Delivery of a message to c. It copies NoAck from c.
 func (d *Dispatcher) describe(dq *dispatchQueue, l *dispatchLevel, c *consumer, id uint64, r record) Delivery {
+	unapplied := dq.unappliedRequeues(id)
 	acquired := dq.state.acquired(id)
+	if acquired > 0 {
+		acquired = uint16(min(uint32(acquired)+unapplied, math.MaxUint16))
+	}
 	return Delivery{
 		Consumer:    c.ID,
 		Channel:     c.Channel,
 		Queue:       dq.state.id,
 		Message:     entry.MessageID(id),
 		Ref:         entry.Ref{Index: r.index(), Offset: r.offset, Size: r.size},
-		Deliveries:  r.deliveries(),
+		Deliveries:  r.deliveries() + unapplied,
 		Acquired:    acquired,
-		Redelivered: acquired > 0 || d.redelivered(dq.state, l, id, r),
+		Redelivered: acquired > 0 || d.redelivered(dq, l, id, r),
 		NoAck:       c.NoAck,
 		Annotations: dq.state.annotationsOf(id),
 	}
@@ -195,10 +199,10 @@ func (d *Dispatcher) Get(q entry.QueueID, ch ChannelID, noAck bool) (delivery De
 }
 
 // redelivered reports whether a client may already have seen a message of the given priority level.
-func (d *Dispatcher) redelivered(q *queueState, l *dispatchLevel, id uint64, r record) bool {
-	return r.deliveries() > 0 || // It was requeued.
+func (d *Dispatcher) redelivered(dq *dispatchQueue, l *dispatchLevel, id uint64, r record) bool {
+	return r.deliveries() > 0 || dq.unappliedRequeues(id) > 0 || // It was requeued.
 		id <= uint64(l.ids.RedeliverTo) || // The log has marked it.
-		(id <= l.redeliverUpTo && q.orderKeyOf(id) == noKey) || // This leader's recovery has marked it.
+		(id <= l.redeliverUpTo && dq.state.orderKeyOf(id) == noKey) || // This leader's recovery has marked it.
 		r.index() <= d.lostUpTo // The log may have lost the record of its delivery.
 }
 

@@ -282,6 +282,7 @@ func (d *Dispatcher) open(q entry.QueueID) *dispatchQueue {
 	dq.addLowerLevels()
 	dq.startOrder()
 	dq.owners.pool, dq.requeued.pool, dq.unackedSizes.pool = &d.ownerPool, &d.requeuedPool, &d.ownerPool
+	dq.unapplied.pool = &d.ownerPool
 	d.queues[q] = dq
 	return dq
 }

@@ -91,7 +91,7 @@
 //	an ack, a nack with requeue, a reject           settle.go: Dispatcher.Settle, Requeue, Reject
 //	an ack or a reject comes late                   late.go
 //	a transaction's ack depends on its publishes    dependent_acks.go
-//	a requeued message is ready again               settle.go: Dispatcher.Applied
+//	a requeued message is ready again               settle.go: Dispatcher.Applied; before its commit: prompt_requeue.go
 //	a channel is closed                             settle.go: Dispatcher.CloseChannels
 //	the high-water mark is raised                   high_water.go: Dispatcher.AppendReserves
 //	a message expired, or was requeued too often    removal.go: Dispatcher.Removable
@@ -138,8 +138,8 @@
 //	   Removable (expired, queue too long,                Settle applied
 //	   requeued too often), delivery without ack
 //
-// A message stays in the requeuing state until its Requeue op is applied. In the diagram, every state except the
-// ready state counts as unacked. The diagram omits the state "pausing": see "Delayed retry".
+// A message stays in the requeuing state until its Requeue op is applied, unless the requeue is prompt. Every state
+// except the ready state counts as unacked. The diagram omits the state "pausing": see "Delayed retry".
 //
 // # Replicated state and leader-only state
 //

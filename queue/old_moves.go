@@ -88,7 +88,7 @@ func (mv Moving) Leftovers(now int64, limit int) (list []Leftover) {
 		}
 		l := Leftover{Retry: m.RetryState(q.id, entry.MessageID(id), now), Annotations: q.annotationsOf(id)}
 		l.Message = r.message(id)
-		l.Redelivered = l.Retry.Acquired > 0 || mv.dispatcher.redelivered(q, dq.levelOf(id), id, r)
+		l.Redelivered = l.Retry.Acquired > 0 || mv.dispatcher.redelivered(dq, dq.levelOf(id), id, r)
 		if at := m.entries.expiry(q, id, r); at != never {
 			// An op has whole milliseconds. Round up, so that no message expires early.
 			l.Expires, l.Lifetime = true, time.Duration(max(at, now)-now)+time.Millisecond-1

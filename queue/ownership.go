@@ -118,6 +118,9 @@ func (ow *ownership) forget(dq *dispatchQueue, r entry.Range, reasons *figures.R
 	if dq.requeued.live > 0 {
 		dq.requeued.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint8) {})
 	}
+	if dq.unapplied.live > 0 {
+		dq.unapplied.deleteRange(uint64(r.First), uint64(r.Last), func(uint64, uint32) {})
+	}
 	if dq.order != nil {
 		dq.order.forget(uint64(r.First), uint64(r.Last))
 	}

@@ -21,6 +21,8 @@ import (
 //	Settle, Reject          "settling"         Settle    the message is gone
 //	Requeue, CloseChannel   "requeuing"        Requeue   the message has no owner, so it is ready
 //
+// Only a prompt requeue takes both steps at once: see prompt_requeue.go.
+//
 // The search for ready messages goes up the ids, and its cursor says where it resumes. Suppose that the messages 1 to 5
 // are delivered, and 3 is requeued. The cursor has passed 3, so the set dispatchQueue.requeued must list that message.
 
@@ -176,7 +178,8 @@ func (d *Dispatcher) Applied(fx *Effects) (cancelled []Consumer) {
 func (d *Dispatcher) requeuesApplied(fx *Effects) {
 	for _, c := range fx.Requeued {
 		if dq := d.find(c.Queue); dq != nil {
-			d.makeReady(dq, c.Ranges)
+			d.owners.endRequeuing(dq, dq.takeUnapplied(c.Ranges))
+			judgeReturned(d, dq, c.Ranges) // A policy may have overtaken a prompt requeue.
 		}
 	}
 	for _, c := range fx.Unpaused {
@@ -235,10 +238,15 @@ func (d *Dispatcher) queueTouched(q entry.QueueID) {
 // from an applied Requeue op. The op may be stale: it may have been proposed to an earlier leader, or on behalf of
 // a broker that has since been declared lost. A message that has a new owner by now stays with that owner.
 func (d *Dispatcher) makeReady(dq *dispatchQueue, ranges []entry.Range) {
+	d.owners.endRequeuing(dq, ranges)
+	judgeReturned(d, dq, ranges)
+}
+
+// judgeReturned applies a queue's limits and pauses to the messages that have returned to it.
+func judgeReturned(d *Dispatcher, dq *dispatchQueue, ranges []entry.Range) {
 	// The machine has subtracted these messages from its unacked totals, even those that have a new owner. So the
 	// leader may have to report the totals again: see max_length.go.
 	d.reports.noteChange(dq)
-	d.owners.endRequeuing(dq, ranges)
 	// A message doesn't stay ready if it has exceeded its delivery limit, or must pause before its retry.
 	for _, r := range ranges {
 		if dq.state.settings.LimitsDeliveries {

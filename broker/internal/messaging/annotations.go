@@ -53,6 +53,7 @@ func (s *channelQueue) annotate(message entry.MessageID, a entry.Annotations) {
 		b.annotations = raftgroup.TakeOps()
 	}
 	b.annotations = queue.AppendAnnotate(b.annotations, s.queue.ID, message, a)
+	s.isAnnotated = true
 }
 
 // RejectAnnotated rejects one delivery as Settle does, and adds annotations to its dead letter. In a transaction, the

@@ -46,6 +46,7 @@ type channelQueue struct {
 	acked, requeued, nacked, released []entry.Range
 	aside                             []entry.Range  // these go back like "released", and then pause
 	postponed                         []postponement // these go back with pauses that their consumer has chosen
+	isAnnotated                       bool           // some of the settled messages have new annotations
 	rejected                          bool           // channel.rejections may hold messages of this queue
 	// The field refused holds the rejected messages of a queue without a dead-letter exchange, and those with the
 	// outcome AckedByReceipt. They are deleted like acked messages, but are not counted as acks.
@@ -227,11 +228,21 @@ func (s *channelQueue) empty() bool {
 	return len(s.acked)+len(s.refused)+len(s.requeued)+len(s.nacked)+len(s.released)+len(s.aside)+len(s.postponed) == 0 && !s.rejected
 }
 
+// mayRequeuePromptly reports whether the lists "requeued" and "nacked" may be delivered again before their commit.
+// A delivery shows only the annotations that are committed.
+func (s *channelQueue) mayRequeuePromptly() bool {
+	hasRequeues := len(s.requeued)+len(s.nacked) > 0
+	return hasRequeues && s.early && !s.isAnnotated && s.reasonOfNacks() == queue.Failed
+}
+
 // appendOps appends the ops and the settlements for the settled messages. The ops change the log, and
 // the settlements tell the leader which deliveries have ended. Rejected messages that go to the dead-letter worker
 // need neither. The tally counts the acks. The slot is a turn to use a CPU, which is given up while the
-// hand-over of rejected messages waits. Both must belong to the calling goroutine.
-func (s *channelQueue) appendOps(ops []byte, settlements []groupmsg.Settlement, slot *slots.Slot, counted *tally) ([]byte, []groupmsg.Settlement) {
+// hand-over of rejected messages waits. Both must belong to the calling goroutine. The flag isPrompt must be false
+// unless mayRequeuePromptly is true.
+func (s *channelQueue) appendOps(
+	ops []byte, settlements []groupmsg.Settlement, isPrompt bool, slot *slots.Slot, counted *tally,
+) ([]byte, []groupmsg.Settlement) {
 	id, q := s.channel.id, s.queue.ID
 	if s.stream != nil {
 		n := entry.Count(s.acked)
@@ -256,12 +267,12 @@ func (s *channelQueue) appendOps(ops []byte, settlements []groupmsg.Settlement, 
 	}
 	if len(s.requeued) > 0 {
 		ops = queue.AppendRequeue(ops, q, s.requeued)
-		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.requeued, Requeued: true, IsPrompt: isPrompt})
 	}
 	// AppendReturn is a requeue with a reason. It has nothing to do with basic.return.
 	if len(s.nacked) > 0 {
 		ops = queue.AppendReturn(ops, q, s.reasonOfNacks(), s.nacked)
-		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true})
+		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: s.nacked, Requeued: true, IsPrompt: isPrompt})
 	}
 	if len(s.released) > 0 {
 		ops = queue.AppendReturn(ops, q, queue.Released, s.released)
@@ -276,7 +287,7 @@ func (s *channelQueue) appendOps(ops []byte, settlements []groupmsg.Settlement, 
 		ops = queue.AppendReturnAfter(ops, q, p.why, p.pause, ranges)
 		settlements = append(settlements, groupmsg.Settlement{Channel: id, Queue: q, Ranges: ranges, Requeued: true})
 	}
-	s.postponed = nil
+	s.postponed, s.isAnnotated = nil, false
 	if s.rejected {
 		s.channel.rejections.handOver(slot)
 	}

@@ -149,7 +149,7 @@ func (b *groupBuffer) flush() {
 type settledOps struct {
 	settlements []groupmsg.Settlement
 	ackers      []*Channel // the channels whose close must wait for the submission
-	requeues    bool       // some message goes back to its queue
+	requeues    bool       // some message is ready again only after the commit
 	needsFsync  bool       // some settlement must not take effect before its fsync
 }
 
@@ -159,11 +159,12 @@ func (b *groupBuffer) appendSettled() (all settledOps) {
 		s.listed = false
 		all.needsFsync = all.needsFsync || !s.early
 		all.ackers = s.appendAcker(all.ackers)
-		all.requeues = all.requeues || len(s.requeued)+len(s.nacked)+len(s.released)+len(s.postponed) > 0
+		isPrompt := s.mayRequeuePromptly()
+		all.requeues = all.requeues || len(s.released)+len(s.postponed) > 0 || (!isPrompt && len(s.requeued)+len(s.nacked) > 0)
 		if b.ops == nil {
 			b.ops = raftgroup.TakeOps()
 		}
-		b.ops, all.settlements = s.appendOps(b.ops, all.settlements, &b.submitter.cpu.slot, b.submitter.tally)
+		b.ops, all.settlements = s.appendOps(b.ops, all.settlements, isPrompt, &b.submitter.cpu.slot, b.submitter.tally)
 	}
 	clear(b.settled)
 	b.settled = b.settled[:0]
@@ -188,7 +189,7 @@ func (b *groupBuffer) submitOps(settled settledOps) {
 	// The leader may delay the submission briefly if its publishers send on without waiting for their confirms.
 	s.MayWait = b.submitter.inFlight.arePipelining(b.confirms)
 	if !b.submitter.promises {
-		// No client waits for an ack, but a requeued message must be redelivered promptly.
+		// No client waits for the commit of an ack, or of a prompt requeue.
 		s.MayLinger = b.published == 0 && !settled.requeues
 		s.Early = b.early == b.published && !settled.needsFsync
 		b.pace.begin(s) // It may set MayWait, if the client redeclares its queue before each publish.

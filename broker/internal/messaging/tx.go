@@ -288,7 +288,7 @@ func (tx *transaction) appendSettled(ch *Channel, slot *slots.Slot, counted *tal
 	for _, s := range channelQueues {
 		p := tx.part(s.buffer)
 		p.requireMajority()
-		p.ops, p.settlements = s.appendOps(p.ops, p.settlements, slot, counted)
+		p.ops, p.settlements = s.appendOps(p.ops, p.settlements, false, slot, counted)
 	}
 	ch.prefetch.free()
 }

@@ -38,7 +38,9 @@ func (cs *clientSession) hold(s *Submission) bool {
 		return false
 	}
 	h := &cs.link.held
-	isUrgent := func(n groupmsg.Settlement) bool { return h.isUrgent(n.Channel, n.Queue, cs.channels, &cs.consumers) }
+	isUrgent := func(n groupmsg.Settlement) bool {
+		return n.IsPrompt || h.isUrgent(n.Channel, n.Queue, cs.channels, &cs.consumers)
+	}
 	if slices.ContainsFunc(s.Settlements, isUrgent) {
 		return false
 	}

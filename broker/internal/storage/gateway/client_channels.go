@@ -113,6 +113,26 @@ func (t channelTable) settleDependent(s *Submission, o raftgroup.Outcome) {
 	}
 }
 
+// withoutRedelivered returns the settlements for a submission that is sent again. A prompt requeue may have brought its
+// messages back to their channel already. The result leaves those out, or the leader would take the new deliveries
+// from the channel. Their op still raises the delivery counts.
+func (t channelTable) withoutRedelivered(settlements []groupmsg.Settlement) []groupmsg.Settlement {
+	settlements = slices.Clone(settlements) // A former leader on this broker may still read them.
+	for i, n := range settlements {
+		ch := t[n.Channel]
+		if !n.IsPrompt || ch == nil || ch.unacked[n.Queue] == nil {
+			continue
+		}
+		var rest idset.Set
+		for _, r := range n.Ranges {
+			rest.AddRange(r)
+		}
+		rest.RemoveAll(ch.unacked[n.Queue].Intersect(n.Ranges))
+		settlements[i].Ranges = rest.Ranges()
+	}
+	return settlements
+}
+
 // remove forgets unacked messages of a channel, if the channel is known.
 func (t channelTable) remove(id queue.ChannelID, q entry.QueueID, ranges []entry.Range) {
 	if ch := t[id]; ch != nil {

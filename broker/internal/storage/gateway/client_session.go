@@ -49,7 +49,9 @@ func (cs *clientSession) resume() {
 	for _, s := range cs.submissions.unconfirmed {
 		if s != nil {
 			s.resubmitted = true
-			cs.link.send(s.message(cs.config.Clock))
+			m := s.message(cs.config.Clock)
+			m.Settlements = cs.channels.withoutRedelivered(m.Settlements)
+			cs.link.send(m)
 		}
 	}
 	// Rejections must precede the end of the report, or their dead letters could be lost. Once the session has resumed,

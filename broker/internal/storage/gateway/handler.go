@@ -11,8 +11,8 @@ type Handler interface {
 	// Serve handles a message of a session.
 	Serve(*Session, groupmsg.Message)
 	// NoteSettled finds the messages that a submission settles, and removes them from their channels. It
-	// is called before the loop gets the submission.
-	NoteSettled(*Session, *groupmsg.Submit)
+	// is called before the loop gets the submission. It reports whether AwaitRequeued must follow.
+	NoteSettled(*Session, *groupmsg.Submit) (awaitsRequeue bool)
 	// AwaitRequeued pauses the consumers whose messages are requeued by a submission, until the
 	// requeue is applied. It is called once the loop has the submission.
 	AwaitRequeued(*groupmsg.Submit)
@@ -44,14 +44,14 @@ type Handler interface {
 // NoHandler is the Handler of a group without consumers.
 type NoHandler struct{}
 
-func (NoHandler) Serve(*Session, groupmsg.Message)       {}
-func (NoHandler) NoteSettled(*Session, *groupmsg.Submit) {}
-func (NoHandler) AwaitRequeued(*groupmsg.Submit)         {}
-func (NoHandler) MayRefuse([]byte) bool                  { return false }
-func (NoHandler) Suspend(*Session)                       {}
-func (NoHandler) BeginResume(*Session, *Session)         {}
-func (NoHandler) FinishResume(*Session)                  {}
-func (NoHandler) Release(*Session)                       {}
-func (NoHandler) AllSessionsKnown() bool                 { return true }
-func (NoHandler) MayBeReassigned(entry.SessionID) bool   { return false }
-func (NoHandler) PrepareDispatch() bool                  { return true }
+func (NoHandler) Serve(*Session, groupmsg.Message)            {}
+func (NoHandler) NoteSettled(*Session, *groupmsg.Submit) bool { return false }
+func (NoHandler) AwaitRequeued(*groupmsg.Submit)              {}
+func (NoHandler) MayRefuse([]byte) bool                       { return false }
+func (NoHandler) Suspend(*Session)                            {}
+func (NoHandler) BeginResume(*Session, *Session)              {}
+func (NoHandler) FinishResume(*Session)                       {}
+func (NoHandler) Release(*Session)                            {}
+func (NoHandler) AllSessionsKnown() bool                      { return true }
+func (NoHandler) MayBeReassigned(entry.SessionID) bool        { return false }
+func (NoHandler) PrepareDispatch() bool                       { return true }

@@ -119,9 +119,11 @@ func (s *Session) serve(m groupmsg.Message) {
 	case *groupmsg.Submit:
 		// The Handler first takes the settled messages from their channels. AwaitRequeued doesn't block: it pauses
 		// the consumers of a channel that requeues messages, until the requeue is applied.
-		srv.handler.NoteSettled(s, body)
+		awaitsRequeue := srv.handler.NoteSettled(s, body)
 		s.submit(body)
-		srv.handler.AwaitRequeued(body)
+		if awaitsRequeue {
+			srv.handler.AwaitRequeued(body)
+		}
 	case groupmsg.Resumed:
 		s.reportEnded(body)
 	case groupmsg.Transfer:

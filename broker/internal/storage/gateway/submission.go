@@ -31,8 +31,8 @@ type Submission struct {
 	// submission holds publishes whose client waits for a confirm, so that a timeout must nack them.
 	NoTimeout, WantsConfirm bool
 	// MayLinger and MayWait let the leader delay the entry, so that more ops share it. MayLinger is set if the
-	// submission holds only acks. MayWait allows a briefer delay, and is set if the publisher keeps sending without
-	// waiting for confirms.
+	// submission holds only acks and prompt requeues. MayWait allows a briefer delay, and is set if the publisher keeps
+	// sending without waiting for confirms.
 	MayLinger, MayWait bool
 	// Delays is set if Ops has delayed publishes.
 	Delays bool

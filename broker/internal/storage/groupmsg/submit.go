@@ -51,17 +51,21 @@ type Settlement struct {
 	// messages leave their channel at once, but these stay with it, at the gateway and at the leader, until the op has
 	// removed them.
 	Dependent bool
+	// IsPrompt is set, together with Requeued, if the op is queue.Requeue, and the messages may be delivered again before
+	// it is committed: see queue.RequeuePromptly. A leader of release 0.7.0 ignores the flag.
+	IsPrompt bool
 }
 
 func (s *Settlement) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.Channel)), uint64(s.Queue))
-	return binary.AppendUvarint(appendRanges(dst, s.Ranges), flagBits(s.Requeued, s.NotByAck, s.Rejected, s.Dependent))
+	return binary.AppendUvarint(appendRanges(dst, s.Ranges), flagBits(s.Requeued, s.NotByAck, s.Rejected, s.Dependent, s.IsPrompt))
 }
 
 func readSettlement(r *varint.Reader) Settlement {
 	s := Settlement{Channel: queue.ChannelID(r.Uvarint()), Queue: entry.QueueID(r.Uvarint()), Ranges: readRanges(r)}
 	bits := r.Uvarint()
 	s.Requeued, s.NotByAck, s.Rejected, s.Dependent = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
+	s.IsPrompt = bits&16 != 0
 	return s
 }
 

@@ -18,6 +18,8 @@ type sessionChannels struct {
 	pending  []queue.Delivery // deliveries to send at the end of the loop's round
 	open     map[queue.ChannelID]struct{}
 	resuming channelReports // nil unless the session is resuming
+	// lastPrompt is the number of the latest submission whose requeue has made messages ready before its commit.
+	lastPrompt uint64
 }
 
 func (s *sessionChannels) isOpen(channel queue.ChannelID) bool {

@@ -15,6 +15,8 @@ import (
 //	NoteSettled     runs before the group's loop gets the submission, and frees the channel's prefetch
 //	AwaitRequeued   runs once the loop has it, and pauses the channel's consumers until a requeue is applied
 //
+// A prompt requeue needs only the first step: see queue.RequeuePromptly.
+//
 // If the queue has a dead-letter exchange, a rejection without requeue comes as a request instead of
 // a submission: see deaths.Rejections.
 
@@ -29,22 +31,22 @@ type settlements struct {
 }
 
 // NoteSettled removes the messages that m settles or requeues from their channels. It also adds the publishes of m
-// to the forecast of the queues' lengths (forecast.go), and to the coming sequence numbers (sequences.go).
+// to the forecast of the queues' lengths (forecast.go), and to the coming sequence numbers (sequences.go). It reports
+// whether a requeued message waits for the commit.
 //
-// A resuming session repeats its unanswered submissions, which needs care in two cases. If the submission is already
-// applied, NoteSettled skips it. It may have requeued a message that the same channel has since received again, and
-// the channel must keep that message. If the submission is not applied yet, it may settle messages that no channel
-// holds under this leader. Those messages look ready, so Dispatcher.Resubmitted keeps them from being delivered.
+// A resuming session repeats its unanswered submissions, which needs care in two cases. If the submission has already
+// taken effect, NoteSettled skips it. It may have requeued a message that the same channel has since received again, and
+// the channel must keep that message. Otherwise it may settle messages that no channel holds under this leader. Those
+// messages look ready, so Dispatcher.Resubmitted keeps them from being delivered.
 //
 // An ack may be "dependent": it takes effect only if the earlier ops of its submission succeed. So NoteSettled leaves
 // its messages with their channel until the ack is applied, and a resuming session reports them as unacked.
-func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) {
+func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) (awaitsRequeue bool) {
 	st.forecaster.extend(from, m)
 	st.sequences.note(m)
 	if !from.Ready() {
-		// The session is resuming. seq is the number of its last applied submission.
-		if seq, _, _ := st.replica.State.Session(from.ID()); m.Seq <= seq {
-			return
+		if st.hasTakenEffect(from, m.Seq) {
+			return false
 		}
 		st.replica.Dispatcher.Resubmitted(m.Ops)
 	}
@@ -57,8 +59,8 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) {
 		}
 		switch {
 		case s.Requeued:
-			st.replica.Dispatcher.Requeue(s.Channel, s.Queue, s.Ranges)
-			st.requeueUnwritten(s)
+			areReady := st.requeue(from, m.Seq, s)
+			awaitsRequeue = awaitsRequeue || !areReady
 		// The queue has no dead-letter exchange, so the messages are dropped.
 		case s.Rejected:
 			record := st.replica.Record(s.Queue)
@@ -71,6 +73,27 @@ func (st *settlements) NoteSettled(from *gateway.Session, m *groupmsg.Submit) {
 			st.replica.Dispatcher.Settle(s.Channel, s.Queue, s.Ranges)
 		}
 	}
+	return awaitsRequeue
+}
+
+// hasTakenEffect reports whether a repeated submission is applied, or is no later than a prompt requeue at this leader.
+func (st *settlements) hasTakenEffect(from *gateway.Session, seq uint64) bool {
+	applied, _, _ := st.replica.State.Session(from.ID())
+	channels, isKnown := from.Data().(*sessionChannels)
+	return seq <= applied || (isKnown && seq <= channels.lastPrompt)
+}
+
+// requeue takes requeued messages from their channel, and reports whether they are ready already. The requeue of a
+// resuming session is never prompt, because its submission may be a repeat.
+func (st *settlements) requeue(from *gateway.Session, seq uint64, s groupmsg.Settlement) (areReady bool) {
+	if !s.IsPrompt || !from.Ready() {
+		st.replica.Dispatcher.Requeue(s.Channel, s.Queue, s.Ranges)
+	} else if queue.RequeuePromptly(st.replica.Dispatcher, s.Channel, s.Queue, s.Ranges) {
+		channelsOf(from).lastPrompt = seq
+		return true
+	}
+	st.requeueUnwritten(s)
+	return false
 }
 
 // requeueUnwritten handles requeued no-ack deliveries that were never written to the client's socket. The dispatcher

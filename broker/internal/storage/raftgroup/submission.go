@@ -24,7 +24,7 @@ type Submission struct {
 	// called at most once, before Done, when that quorum is reached.
 	OnWeakQuorum func()
 
-	// MayLinger is set if the submission holds only acks. They free their consumer's prefetch on
+	// MayLinger is set if the submission holds only acks and prompt requeues. They take effect on
 	// arrival, so the submission may be delayed to share an entry with other ops.
 	MayLinger bool
 	// MayWait is set if the publisher keeps sending without waiting for confirms, so the submission
