@@ -12,6 +12,8 @@ type declaringChannel struct{ ch *Channel }
 
 func (d declaringChannel) Run(ctx context.Context, f func(context.Context) error) { d.ch.run(ctx, f) }
 
+func (d declaringChannel) Flush() { d.ch.conn.submitter.flush() }
+
 func (d declaringChannel) MayConsumeFrom(q entry.QueueID) bool {
 	return d.ch.conn.consumers.mayConsumeFrom(d.ch, q)
 }

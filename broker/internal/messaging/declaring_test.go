@@ -18,9 +18,9 @@ type countingBackend struct {
 	reading groupmsg.Reading
 }
 
-func (b *countingBackend) QueueCounts(_ context.Context, _ *topology.Queue, r groupmsg.Reading) (uint64, int, error) {
+func (b *countingBackend) AskCounts(_ *topology.Queue, r groupmsg.Reading) declare.AwaitCounts {
 	b.reading = r
-	return 0, 0, nil
+	return func(context.Context) (groupmsg.QueueCounts, error) { return groupmsg.QueueCounts{}, nil }
 }
 
 // A link may delete a queue that it finds empty.

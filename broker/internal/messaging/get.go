@@ -20,20 +20,29 @@ func (ch *Channel) Get(ctx context.Context, name string, noAck bool) error {
 		return declare.NotForStreams("basic.get", q)
 	}
 	ch.withoutAcks = ch.withoutAcks || noAck // A close must then wait until written messages are reported.
-	ch.run(ctx, func(ctx context.Context) error { return ch.getFrom(ctx, q, noAck) })
-	return nil
+	await, err := ch.askForMessage(q, noAck)
+	if err == nil {
+		ch.run(ctx, await)
+	}
+	return err
 }
 
-// getFrom asks the queue's group for a message.
-func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) error {
-	c := ch.conn
-	b := c.submitter.buffer(q.Group)
+// askForMessage asks the queue's group for a message. The reader calls it, so that the question needn't wait for a new
+// goroutine.
+func (ch *Channel) askForMessage(q *topology.Queue, noAck bool) (await func(context.Context) error, err error) {
+	ch.conn.submitter.flush()
+	b := ch.conn.submitter.buffer(q.Group)
 	if b == nil {
-		return notHere(q)
+		return nil, notHere(q)
 	}
 	s := &consumer{channel: ch, queue: q, channelQueue: ch.getterQueue(q, b), noAck: noAck, get: true}
 	answered := make(chan gateway.GetReply, 1)
 	b.group.Get(q.ID, ch.id, noAck, func(r gateway.GetReply) { answered <- r })
+	return func(ctx context.Context) error { return s.awaitGet(ctx, answered) }, nil
+}
+
+// awaitGet passes the group's answer to the client.
+func (s *consumer) awaitGet(ctx context.Context, answered <-chan gateway.GetReply) error {
 	var reply gateway.GetReply
 	select {
 	case reply = <-answered:
@@ -41,9 +50,9 @@ func (ch *Channel) getFrom(ctx context.Context, q *topology.Queue, noAck bool) e
 		return ctx.Err()
 	}
 	if reply.Err == nil {
-		c.consumers.answerGet(s, reply)
+		s.channel.conn.consumers.answerGet(s, reply)
 	}
-	return declare.OrNoSuchQueue(reply.Err, q)
+	return declare.OrNoSuchQueue(reply.Err, s.queue)
 }
 
 // getNext answers a Get with the queue's next message, because the first one is gone. An empty answer would tell the

@@ -30,7 +30,9 @@ func TestEachSettlementLetsOneParkedDeliveryPass(t *testing.T) {
 func TestAnUnackedGetTakesNoRoomOfANewSharedLimit(t *testing.T) {
 	u := newMovingQueue(t)
 	u.groups[1].getReply = gateway.GetReply{Found: true}
-	testsupport.Must(t, u.ch.getFrom(t.Context(), u.state.QueueByID(1), false))
+	await, err := u.ch.askForMessage(u.state.QueueByID(1), false)
+	testsupport.Must(t, err)
+	testsupport.Must(t, await(t.Context()))
 	batch, _ := take(u.ch.conn, outgoing{})
 	testsupport.Must(t, newWriter(t.Context(), u.ch.conn).write(&batch))
 	u.ch.SetSharedPrefetch(1)

@@ -35,9 +35,9 @@ type Metadata interface {
 	DeleteQueue(ctx context.Context, q *topology.Queue, ifUnused, ifEmpty bool) (uint64, error)
 	// PurgeQueue deletes the ready messages of q and returns their number.
 	PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, error)
-	// QueueCounts returns the numbers of ready messages and of consumers of q. The argument r says how exact they
-	// must be. The error is queue.ErrNoQueue when q is registered but its group does not have it.
-	QueueCounts(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (ready uint64, consumers int, err error)
+	// AskCounts asks for the counts of q, and doesn't block. The argument r says how exact they must be. The caller must
+	// call the result. Its error is queue.ErrNoQueue when q is registered but its group does not have it.
+	AskCounts(q *topology.Queue, r groupmsg.Reading) AwaitCounts
 	// MessageCount returns the number of q's ready, unacked and delayed messages.
 	MessageCount(ctx context.Context, q *topology.Queue) (uint64, error)
 	// UnregisterMissing removes q from the registry if q does not exist in its group.
@@ -45,6 +45,9 @@ type Metadata interface {
 	// MemoryGroup returns this broker's group of in-memory queues.
 	MemoryGroup() entry.GroupID
 }
+
+// AwaitCounts waits for the answer to Metadata.AskCounts.
+type AwaitCounts = func(context.Context) (groupmsg.QueueCounts, error)
 
 // Broker holds the settings and the counters that all Declarers of a broker share. Safe from any goroutine.
 type Broker struct {

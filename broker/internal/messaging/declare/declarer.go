@@ -33,6 +33,8 @@ type Client struct {
 type Channel interface {
 	// Run calls f on a new goroutine, which owns the channel until f returns. The client gets f's error.
 	Run(ctx context.Context, f func(context.Context) error)
+	// Flush submits the connection's buffered ops, as Run does first.
+	Flush()
 	// MayConsumeFrom returns false only if the channel has no consumer on the queue.
 	MayConsumeFrom(entry.QueueID) bool
 	// HoldCancels delays the notices that the queue's consumers have ended, until ReleaseCancels. A client that

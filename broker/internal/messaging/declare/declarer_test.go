@@ -20,6 +20,8 @@ type inlineChannel struct {
 	unbound  bool // another broker has removed all bindings, and this one learns that when it asks
 }
 
+func (*inlineChannel) Flush() {}
+
 func (c *inlineChannel) Run(ctx context.Context, f func(context.Context) error) { c.failed = f(ctx) }
 
 func (c *inlineChannel) Add(_ context.Context, ops []byte) ([]topology.OpResult, error) {

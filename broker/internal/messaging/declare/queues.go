@@ -59,9 +59,11 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		m.Name, reserved = c.generateQueueName(&m)
 	}
 	wanted := d.wantedQueue(&m)
+	var existing *topology.Queue
 	var inTheWay conflict
 	checkName := func(s *topology.State) (refusal *amqp.Error) {
-		inTheWay, refusal = d.checkDeclaration(s, &wanted)
+		existing = s.Queue(c.Vhost, wanted.Name)
+		inTheWay, refusal = d.checkDeclaration(s, existing, &wanted)
 		return refusal
 	}
 	mayConfigure := c.Access.Needs(users.Configure, topology.QueueKind, m.Name)
@@ -74,6 +76,11 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 	if m.Exclusive {
 		d.Channel.WillDeclareExclusive()
 	}
+	isEquivalent := existing != nil && inTheWay == conflict{}
+	if isEquivalent && d.checkIgnored("queue", existing.Name, existing.Arguments, wanted.Arguments) == nil {
+		d.redeclare(ctx, existing, &wanted, m, answer)
+		return nil
+	}
 	d.Channel.Run(ctx, func(ctx context.Context) error {
 		if err := inTheWay.remove(ctx, c.Broker.Metadata); err != nil {
 			return err
@@ -82,6 +89,22 @@ func (d *Declarer) DeclareQueue(ctx context.Context, m QueueSpec, answer func(Qu
 		return d.declareOrFind(ctx, wanted, m, answer)
 	})
 	return nil
+}
+
+// redeclare answers the declaration of a queue that exists as it is wanted.
+func (d *Declarer) redeclare(ctx context.Context, q, wanted *topology.Queue, m QueueSpec, answer func(QueueInfo)) {
+	broker := d.Client.Broker
+	broker.QueuesDeclared.Add(1)
+	counts := d.askAtOnce(q, m)
+	d.Channel.Run(ctx, func(ctx context.Context) error {
+		if err := d.queueDeclared(ctx, q, false, counts, answer); !errors.Is(err, queue.ErrNoQueue) {
+			return err
+		}
+		if err := broker.Metadata.UnregisterMissing(ctx, q); err != nil {
+			return err
+		}
+		return d.declareOrFind(ctx, *wanted, m, answer)
+	})
 }
 
 // conflict holds a queue that has the wanted name, but other properties. That is normally an error. But the queue must
@@ -93,9 +116,8 @@ type conflict struct {
 
 // checkDeclaration gives the wanted queue its default type, and checks it against the topology. It returns a conflict
 // in place of a refusal if the existing queue may give way.
-func (d *Declarer) checkDeclaration(s *topology.State, wanted *topology.Queue) (conflict, *amqp.Error) {
+func (d *Declarer) checkDeclaration(s *topology.State, existing, wanted *topology.Queue) (conflict, *amqp.Error) {
 	c := d.Client
-	existing := s.Queue(c.Vhost, wanted.Name)
 	vhost, _ := s.Vhost(c.Vhost)
 	wanted.TakeDefaultType(vhost.QueueType(c.Broker.DefaultQueueType), existing)
 	if existing == nil {
@@ -189,6 +211,7 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 		if created && m.ForSubscriber && q.Exclusive {
 			d.Channel.BoundSubscription(q)
 		}
+		var counts AwaitCounts
 		if !created {
 			if refusal := topology.CheckQueueEquivalent(q, &wanted); refusal != nil {
 				return refusal
@@ -196,8 +219,9 @@ func (d *Declarer) declareOrFind(ctx context.Context, wanted topology.Queue, m Q
 			if refusal := d.checkIgnored("queue", q.Name, q.Arguments, wanted.Arguments); refusal != nil {
 				return refusal
 			}
+			counts = d.askCounts(q, m)
 		}
-		if err := d.queueDeclared(ctx, q, created, m, answer); !errors.Is(err, queue.ErrNoQueue) {
+		if err := d.queueDeclared(ctx, q, created, counts, answer); !errors.Is(err, queue.ErrNoQueue) {
 			return err
 		}
 		if err := metadata.UnregisterMissing(ctx, q); err != nil {
@@ -234,18 +258,22 @@ func (d *Declarer) findQueue(ctx context.Context, m QueueSpec, answer func(Queue
 	if err != nil {
 		return err
 	}
+	counts := d.askAtOnce(q, m)
 	d.Channel.Run(ctx, func(ctx context.Context) error {
 		// If the queue's group no longer has it, remove its record, and try again with any new queue of that name.
-		for q != nil {
-			if err := d.queueDeclared(ctx, q, false, m, answer); !errors.Is(err, queue.ErrNoQueue) {
+		for {
+			if err := d.queueDeclared(ctx, q, false, counts, answer); !errors.Is(err, queue.ErrNoQueue) {
 				return err
 			}
 			if err := c.Broker.Metadata.UnregisterMissing(ctx, q); err != nil {
 				return err
 			}
 			c.Broker.Metadata.View(func(s *topology.State) { q = s.Queue(c.Vhost, m.Name) })
+			if q == nil {
+				return topology.NoSuchQueue(c.Vhost, m.Name)
+			}
+			counts = d.askCounts(q, m)
 		}
-		return topology.NoSuchQueue(c.Vhost, m.Name)
 	})
 	return nil
 }
@@ -263,21 +291,36 @@ func mustCount(c *Client, q *topology.Queue, m QueueSpec) bool {
 	return !m.Passive && c.Broker.IsElsewhere(q)
 }
 
-// queueDeclared answers a declaration. For a queue that existed before, it may first ask the queue's group for the
-// counts (mustCount). If the group lacks the queue, it returns queue.ErrNoQueue, and doesn't answer.
-func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created bool, m QueueSpec, answer func(QueueInfo)) error {
+// askCounts asks an existing queue's group for the counts, or returns nil if a declaration needs none.
+func (d *Declarer) askCounts(q *topology.Queue, m QueueSpec) AwaitCounts {
+	if !mustCount(d.Client, q, m) {
+		return nil
+	}
+	reading := d.readingFor(q, m)
+	if reading == groupmsg.Forecast {
+		d.Channel.NoteRedeclaration(q.Group)
+	}
+	return d.Client.Broker.Metadata.AskCounts(q, reading)
+}
+
+// askAtOnce is askCounts on the reader's goroutine, before Channel.Run. The question then needn't wait for a new
+// goroutine, and can share a packet with the client's last publish.
+func (d *Declarer) askAtOnce(q *topology.Queue, m QueueSpec) AwaitCounts {
+	d.Channel.Flush()
+	return d.askCounts(q, m)
+}
+
+// queueDeclared answers a declaration, after it has waited for the counts, which may be nil. If the queue's group lacks
+// the queue, it returns queue.ErrNoQueue, and doesn't answer.
+func (d *Declarer) queueDeclared(ctx context.Context, q *topology.Queue, created bool, counts AwaitCounts, answer func(QueueInfo)) error {
 	d.lastQueue = q.Name
 	info := QueueInfo{Name: q.Name, Created: created, Queue: q}
-	if !created && mustCount(d.Client, q, m) {
-		reading := d.readingFor(q, m)
-		if reading == groupmsg.Forecast {
-			d.Channel.NoteRedeclaration(q.Group)
-		}
-		ready, consumers, err := d.Client.Broker.Metadata.QueueCounts(ctx, q, reading)
+	if counts != nil {
+		counted, err := counts(ctx)
 		if err != nil {
 			return err
 		}
-		info.Messages, info.Consumers = Count32(ready), Count32(uint64(consumers))
+		info.Messages, info.Consumers = Count32(counted.Ready), Count32(uint64(counted.Consumers))
 	}
 	answer(info)
 	return nil

@@ -77,17 +77,31 @@ func (g ownGroup) callAndWait(ctx context.Context, request groupmsg.Body) (*grou
 // awaitAnswer sends a call and waits for its answer. The answer is empty if there is an error. If ctx
 // ends first, the call is withdrawn and not sent to any later leader.
 func awaitAnswer(ctx context.Context, request groupmsg.Body, send func(*call)) (*groupmsg.Reply, error) {
+	pending := newPendingCall(request)
+	send(pending.call)
+	return pending.await(ctx)
+}
+
+// pendingCall is a call for whose answer a goroutine will wait.
+type pendingCall struct {
+	call     *call
+	answered chan *groupmsg.Reply
+}
+
+func newPendingCall(request groupmsg.Body) pendingCall {
 	answered := make(chan *groupmsg.Reply, 1)
-	w := newCall(request, func(_ *Client, reply *groupmsg.Reply) { answered <- reply })
-	send(w)
+	return pendingCall{newCall(request, func(_ *Client, reply *groupmsg.Reply) { answered <- reply }), answered}
+}
+
+func (p pendingCall) await(ctx context.Context) (*groupmsg.Reply, error) {
 	select {
-	case answer := <-answered:
+	case answer := <-p.answered:
 		if err := answer.Err(); err != nil {
 			return &groupmsg.Reply{}, err
 		}
 		return answer, nil
 	case <-ctx.Done():
-		w.withdraw()
+		p.call.withdraw()
 		return &groupmsg.Reply{}, ctx.Err()
 	}
 }

@@ -25,13 +25,27 @@ type caller interface {
 //
 // Errors: queue.ErrNoQueue; ctx.Err().
 func (r Requests) Count(ctx context.Context, q entry.QueueID) (groupmsg.QueueCounts, error) {
-	return r.CountAs(ctx, q, groupmsg.Strict)
+	return countsIn(r.leader.callAndWait(ctx, groupmsg.Count{Queue: q, Reading: groupmsg.Strict}))
 }
 
-// CountAs is like Count, but the Reading may let the leader skip some waits.
-func (r Requests) CountAs(ctx context.Context, q entry.QueueID, reading groupmsg.Reading) (groupmsg.QueueCounts, error) {
+// PendingCount is a question that AskCount has sent.
+type PendingCount struct{ pending pendingCall }
+
+// AskCount is like Requests.Count, but doesn't block, and the Reading may let the leader skip some waits. The caller
+// must call the result's Await.
+func AskCount(c *Client, q entry.QueueID, reading groupmsg.Reading) PendingCount {
+	pending := newPendingCall(groupmsg.Count{Queue: q, Reading: reading})
+	c.call(pending.call, nil)
+	return PendingCount{pending}
+}
+
+// Await waits for the answer.
+func (p PendingCount) Await(ctx context.Context) (groupmsg.QueueCounts, error) {
+	return countsIn(p.pending.await(ctx))
+}
+
+func countsIn(m *groupmsg.Reply, err error) (groupmsg.QueueCounts, error) {
 	var counts [1]groupmsg.QueueCounts
-	m, err := r.leader.callAndWait(ctx, groupmsg.Count{Queue: q, Reading: reading})
 	if err == nil {
 		err = m.Counts(counts[:])
 	}

@@ -63,6 +63,7 @@ func (l *Loop) HoldsReadLease() bool {
 // AfterLeasedRead is like AfterReadIndex, but needs no round while the leader holds a read lease.
 func (l *Loop) AfterLeasedRead(f func()) {
 	if l.HoldsReadLease() {
+		l.RenewReadLease()
 		l.After(f)
 	} else {
 		l.AfterReadIndex(f)

@@ -38,6 +38,18 @@ func TestAReadLeaseCountsFromTheStartOfItsRound(t *testing.T) {
 	u.readWithRound(0)
 }
 
+func TestAReadNearTheEndOfALeaseRenewsIt(t *testing.T) {
+	u := newLeaderWithLeases(t)
+	u.readWithRound(0)
+	for range 3 {
+		u.elapse(ReadLease * 7 / 8)
+		u.read()
+		u.expect("read")
+		u.consensus.readConfirmed = u.reads.round
+		u.expect()
+	}
+}
+
 func TestANewLeaderWaitsUntilFormerLeasesHaveEnded(t *testing.T) {
 	u := newLeaderWithLeases(t)
 	u.consensus.term = 0

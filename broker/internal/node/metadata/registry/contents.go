@@ -36,8 +36,18 @@ func (c *Contents) PurgeQueue(ctx context.Context, q *topology.Queue) (uint64, e
 // does not have the queue. The argument r says how exact the counts must be. With groupmsg.Strict, the leader first
 // confirms its leadership and applies all earlier submissions. Use that if the answer may lead to a deletion.
 func (c *Contents) QueueCounts(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (ready uint64, consumers int, err error) {
-	counts, err := c.countedAs(ctx, q, r)
+	counts, err := c.AskCounts(q, r)(ctx)
 	return counts.Ready, counts.Consumers, err
+}
+
+// AskCounts sends the question of QueueCounts, and doesn't block. The caller must call await.
+func (c *Contents) AskCounts(q *topology.Queue, r groupmsg.Reading) (await func(context.Context) (groupmsg.QueueCounts, error)) {
+	q = current(c.topology, q)
+	g := c.gateways.Get(q.Group)
+	if g == nil {
+		return func(context.Context) (groupmsg.QueueCounts, error) { return groupmsg.QueueCounts{}, nil }
+	}
+	return gateway.AskCount(g, q.ID, r).Await
 }
 
 // MessageCount returns the number of q's ready, unacked and delayed messages.
@@ -47,16 +57,7 @@ func (c *Contents) MessageCount(ctx context.Context, q *topology.Queue) (uint64,
 }
 
 func (c *Contents) counted(ctx context.Context, q *topology.Queue) (groupmsg.QueueCounts, error) {
-	return c.countedAs(ctx, q, groupmsg.Strict)
-}
-
-func (c *Contents) countedAs(ctx context.Context, q *topology.Queue, r groupmsg.Reading) (groupmsg.QueueCounts, error) {
-	q = current(c.topology, q)
-	g := c.gateways.Get(q.Group)
-	if g == nil {
-		return groupmsg.QueueCounts{}, nil
-	}
-	return g.Requests.CountAs(ctx, q.ID, r)
+	return c.AskCounts(q, groupmsg.Strict)(ctx)
 }
 
 // Current returns a queue's current record, or q if the queue was deleted.
