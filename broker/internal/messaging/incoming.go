@@ -5,6 +5,7 @@ import (
 
 	"github.com/mirrormq/mirrormq/broker/internal/messaging/routing"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/queueargs"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/wire/amqp"
 )
 
@@ -44,16 +45,28 @@ func (in *incoming) parseOptions(quorums *queueargs.AckQuorums, properties amqp.
 	return err
 }
 
-// grow makes room for the next n bytes. The caller has already added n to in.got. grow doubles the
-// capacity, up to the announced size. Growing by a quarter, as append does, would leave garbage of
-// four times the body's size. The announced size is not allocated up front, because the client may
-// never send that much.
+// reservedGrowth is how fast the buffer of a content with a reservation grows.
+const reservedGrowth = 16
+
+// grow makes room for the next n bytes. The caller has already added n to in.got. The announced size is not allocated
+// up front, because the client may never send that much. Instead grow doubles the capacity, up to that size. Each step
+// copies the body and leaves garbage, so it takes larger steps if the memory is reserved anyway.
 func (in *incoming) grow(n int) {
 	if cap(in.assembled)-len(in.assembled) >= n {
 		return
 	}
 	rest := int(in.size-in.got) + n
-	in.assembled = slices.Grow(in.assembled, min(max(len(in.assembled), n), rest))
+	step := max(len(in.assembled), n)
+	if in.reserved {
+		step *= reservedGrowth
+	}
+	if step < rest || in.target == nil || in.size < hugeContent {
+		in.assembled = slices.Grow(in.assembled, min(step, rest))
+		return
+	}
+	whole := append(raftgroup.TakeOpsFor(len(in.assembled)+rest), in.assembled...)
+	raftgroup.GiveOps(in.assembled)
+	in.assembled = whole
 }
 
 // holdContent adds the memory of the partly received publish to the connection's held memory.

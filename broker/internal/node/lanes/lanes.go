@@ -68,8 +68,10 @@ func (l *Lanes) SendTo(to string, direction byte, m groupmsg.Message) bool {
 		return false
 	}
 	buffer := encodeBuffers.Get().(*[]byte)
-	*buffer = m.Append(append((*buffer)[:0], direction))
-	return s.sendPooled(l.Backbone(), to, buffer)
+	around, at, bulk := m.AppendAround(append((*buffer)[:0], direction))
+	*buffer = around
+	defer giveBuffer(buffer)
+	return s.send(l.Backbone(), to, pieces{around[:at], bulk, around[at:]})
 }
 
 // Tell is like SendTo, for a message that concerns no group.
@@ -82,7 +84,8 @@ func (l *Lanes) Tell(to string, m peermsg.Message) bool {
 	// Every message on this lane begins with a direction. A message of package peermsg always has ToGateway there,
 	// although it is not meant for a gateway. The receiver recognizes it with peermsg.Is.
 	*buffer = peermsg.Append(append((*buffer)[:0], gateway.ToGateway), m)
-	return s.sendPooled(l.Backbone(), to, buffer)
+	defer giveBuffer(buffer)
+	return s.send(l.Backbone(), to, pieces{*buffer})
 }
 
 // TellLatest sends the status that the callback returns. The receiver keeps the last status that arrives, so an

@@ -1,8 +1,8 @@
 package lanes
 
 import (
-	"bytes"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
@@ -29,45 +29,46 @@ type sender struct {
 	// The method write reuses these arrays for the slices that it passes to Backbone.SendLane. Slice literals would
 	// cost two allocations for each message.
 	to     [1]string
-	pieces [1][]byte
+	pieces pieces
 	// announcing is held during Lanes.TellLatest, so that this broker's statuses are sent in order.
 	announcing sync.Mutex
 }
 
 var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// sendPooled sends the content of a buffer from encodeBuffers, and returns the buffer to that pool unless the
-// buffer has grown too large.
-func (s *sender) sendPooled(b Backbone, to string, buffer *[]byte) bool {
-	sent := s.send(b, to, *buffer)
+// giveBuffer returns a buffer to encodeBuffers, unless it has grown too large.
+func giveBuffer(buffer *[]byte) {
 	if cap(*buffer) <= raftgroup.MaxPooledOps {
 		encodeBuffers.Put(buffer)
 	}
-	return sent
 }
+
+// pieces are the parts of one message. Some may be empty.
+type pieces [3][]byte
 
 // send sends a message, or queues a copy if the lane is full or earlier messages still wait. It returns false if it
 // drops the message, because the lane is broken or the queue is full.
-func (s *sender) send(b Backbone, to string, payload []byte) bool {
+func (s *sender) send(b Backbone, to string, message pieces) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.queue) == 0 {
-		err := s.write(b, to, payload)
+		err := s.write(b, to, message)
 		if !errors.Is(err, backbone.ErrFull) {
 			return err == nil
 		}
 	}
+	payload := slices.Concat(message[:]...)
 	if s.queuedBytes > 0 && s.queuedBytes+len(payload) > maxQueuedBytes { // An empty queue takes a message of any size.
 		return false
 	}
-	s.queue = append(s.queue, bytes.Clone(payload))
+	s.queue = append(s.queue, payload)
 	s.queuedBytes += len(payload)
 	return true
 }
 
 // write hands one message to the backbone. REQUIRES: mu held.
-func (s *sender) write(b Backbone, to string, payload []byte) error {
-	s.to[0], s.pieces[0] = to, payload
+func (s *sender) write(b Backbone, to string, message pieces) error {
+	s.to[0], s.pieces = to, message
 	defer clear(s.pieces[:])
 	return b.SendLane(backbone.Gateway, s.to[:], s.pieces[:]...)
 }
@@ -78,7 +79,7 @@ func (s *sender) drain(b Backbone, to string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.queue) > 0 {
-		if s.write(b, to, s.queue[0]) != nil {
+		if s.write(b, to, pieces{s.queue[0]}) != nil {
 			return false
 		}
 		s.queuedBytes -= len(s.queue[0])

@@ -39,9 +39,12 @@ type frame struct {
 	numbers         []uint64
 }
 
-// append appends the encoding. The consumer's priority may be negative, so it is converted to uint32 first, which
-// keeps it within five bytes.
-func (f *frame) append(dst []byte) []byte {
+// append appends the encoding.
+func (f *frame) append(dst []byte) []byte { return f.appendLists(append(f.appendHead(dst), f.data...)) }
+
+// appendHead appends all that precedes the bytes of f.data. The consumer's priority may be negative, so it is converted
+// to uint32 first, which keeps it within five bytes.
+func (f *frame) appendHead(dst []byte) []byte {
 	dst = append(dst, protocolVersion, byte(f.kind))
 	c := &f.consumer
 	for _, n := range [...]uint64{
@@ -52,7 +55,11 @@ func (f *frame) append(dst []byte) []byte {
 		dst = binary.AppendUvarint(dst, n)
 	}
 	dst = varint.AppendBytes(dst, f.text)
-	dst = varint.AppendBytes(dst, f.data)
+	return binary.AppendUvarint(dst, uint64(len(f.data)))
+}
+
+// appendLists appends the end of the encoding.
+func (f *frame) appendLists(dst []byte) []byte {
 	dst = appendRanges(dst, f.ranges)
 	dst = binary.AppendUvarint(dst, uint64(len(f.numbers)))
 	for _, n := range f.numbers {

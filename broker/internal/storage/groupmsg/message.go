@@ -61,12 +61,25 @@ func SubjectOf(b Body) Subject {
 
 // Append appends the encoding of m to dst.
 func (m Message) Append(dst []byte) []byte {
+	f := m.frame()
+	return f.append(dst)
+}
+
+// AppendAround is like Append, but saves the copy of the message's bulk, such as a submission's ops. The encoding is
+// around[:at], bulk, and around[at:].
+func (m Message) AppendAround(dst []byte) (around []byte, at int, bulk []byte) {
+	f := m.frame()
+	dst = f.appendHead(dst)
+	return f.appendLists(dst), len(dst), f.data
+}
+
+func (m Message) frame() frame {
 	f := m.Body.frame()
 	f.group, f.term, f.call = m.Group, m.Term, m.Call
 	if TakesWitness(m.Body) {
 		f.seq, f.code = m.Witness.Term, m.Witness.Voter
 	}
-	return f.append(dst)
+	return f
 }
 
 // Parse decodes a message. The result aliases b. Errors: ErrMalformed.
