@@ -284,6 +284,8 @@ func (b *simBackbone) Heard(from string) time.Time {
 }
 
 // DeadLane implements carrier. In the simulation all links to a peer die together.
+func (b *simBackbone) CarriesLarge(backbone.Class, string) bool { return false }
+
 func (b *simBackbone) HasLeft(string) bool                    { return false }
 func (b *simBackbone) IsQuiet(string) bool                    { return false }
 func (b *simBackbone) IsSwitching(string) bool                { return false }

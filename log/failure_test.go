@@ -298,6 +298,27 @@ func TestTheQueueRemembersHowSlowTheDiskWas(t *testing.T) {
 	})
 }
 
+func TestAHugeAppendNeitherBlocksOthersNorCountsAsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = batchBytes + leastWriteRate
+		q := newQueue(size/2, 100)
+		q.push(Append{}, false)
+		q.push(Append{Entries: []Entry{{Payload: make([]byte, size)}}}, false)
+		q.push(Append{}, false)
+		q.take(nil)
+		q.expect(size)
+		began := time.Now()
+		<-time.After(time.Second - time.Millisecond)
+		if _, _, isStalled := q.pending(); isStalled {
+			t.Error("the huge batch counts as a stall within its time")
+		}
+		<-time.After(time.Second)
+		if since, _, isStalled := q.pending(); !isStalled || since.Sub(began) != time.Second {
+			t.Errorf("got the stall %t from %v on, want one from 1s on", isStalled, since.Sub(began))
+		}
+	})
+}
+
 func TestAppendBlocksWhileTheQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newQueue(100, 3)

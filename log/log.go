@@ -130,7 +130,7 @@ func (l *Log) Append(a Append) {
 // start of the current stall, and the result slowest is the longest stall of the last few seconds,
 // capped at 1 s. If the current stall is only slightly longer than the longest recent stall, the disk
 // is slow, not hung. Queued appends and the fsync of early appends count as work, but calls that are
-// blocked in Append don't. Pending never waits for I/O.
+// blocked in Append don't. Nor does a huge batch, for as long as a slow disk needs for it. Pending never waits for I/O.
 func (l *Log) Pending() (since time.Time, slowest time.Duration, ok bool) { return l.queue.pending() }
 
 // Bounds returns the positions of the group's first and last entry above its floor (see Log.Floor).

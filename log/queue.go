@@ -19,7 +19,7 @@ type queue struct {
 		space   sync.Cond
 		waiting []item
 		taken   []item // appends that the writer has taken and not finished, oldest first
-		bytes   int    // total size of the waiting and taken appends
+		bytes   int    // total weight of the waiting and taken appends
 		count   int
 		closed  bool
 		bursts  bursts
@@ -28,7 +28,8 @@ type queue struct {
 		// slowest is the longest time that a batch has recently taken. A batch's time is measured from the
 		// end of the previous batch or from the arrival of the oldest item, whichever is later.
 		progress, slowest time.Duration
-		syncing           time.Time // when the fsync that runs in the background began; zero if none runs
+		syncing           time.Time     // when the fsync that runs in the background began; zero if none runs
+		allowance         time.Duration // how long the current batch may take before a stall begins: see expect
 	}
 }
 
@@ -37,6 +38,8 @@ const (
 	maxSlowest = time.Second
 	// slowestMemory is roughly how long queue.mu.slowest remembers a slow batch.
 	slowestMemory = 10 * time.Second
+	// leastWriteRate is in bytes per second. A disk that writes a huge batch at this rate doesn't stall.
+	leastWriteRate = 32 << 20
 )
 
 type item struct {
@@ -65,12 +68,16 @@ func appendSize(a Append) int {
 	return n
 }
 
-// push waits for space and adds an append. An append larger than the bound is added once the queue
+// weight returns how much an append counts against maxBytes. A huge one counts only in part. It would otherwise block
+// all other groups' loops until it is written, and their leaders would be replaced. Its payload is in memory anyway.
+func (q *queue) weight(it *item) int { return min(it.size, max(q.maxBytes/4, batchBytes)) }
+
+// push waits for space and adds an append. An append heavier than the bound is added once the queue
 // is empty. push returns false if the queue is closed.
 func (q *queue) push(a Append, refill bool) bool {
 	it := item{Append: a, size: appendSize(a), refill: refill}
 	q.mu.Lock()
-	for !q.mu.closed && q.mu.count > 0 && (q.mu.bytes+it.size > q.maxBytes || q.mu.count >= q.maxAppends) {
+	for !q.mu.closed && q.mu.count > 0 && (q.mu.bytes+q.weight(&it) > q.maxBytes || q.mu.count >= q.maxAppends) {
 		q.mu.space.Wait()
 	}
 	if q.mu.closed {
@@ -79,7 +86,7 @@ func (q *queue) push(a Append, refill bool) bool {
 	}
 	it.since = time.Since(q.created)
 	q.mu.waiting = append(q.mu.waiting, it)
-	q.mu.bytes += it.size
+	q.mu.bytes += q.weight(&it)
 	q.mu.count++
 	wakes := !q.awaitsBurst(&it)
 	q.mu.Unlock()
@@ -119,15 +126,26 @@ func (q *queue) take(empty []item) (items []item, closed bool) {
 	return items, q.mu.closed
 }
 
+// expect announces the size of the writer's next batch. The bytes beyond batchBytes get time of their own.
+func (q *queue) expect(bytes int) {
+	if bytes <= batchBytes {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.allowance = time.Duration(bytes-batchBytes) * time.Second / leastWriteRate
+}
+
 // finished frees the space of the appends that the writer has finished.
-func (q *queue) finished(count, bytes int) {
+func (q *queue) finished(count, weight int) {
 	q.mu.Lock()
 	if since, ok := q.stalledSince(); ok {
 		q.noteProgress(time.Since(q.created), since)
 	}
 	q.mu.taken = q.mu.taken[min(count, len(q.mu.taken)):]
 	q.mu.count -= count
-	q.mu.bytes -= bytes
+	q.mu.bytes -= weight
+	q.mu.allowance = 0
 	q.mu.Unlock()
 	q.mu.space.Broadcast()
 }
@@ -160,10 +178,11 @@ func (q *queue) pending() (since time.Time, slowest time.Duration, ok bool) {
 		return q.mu.syncing, q.mu.slowest, true
 	}
 	stuck, ok := q.stalledSince()
-	if !ok {
+	since = q.created.Add(stuck + q.mu.allowance)
+	if !ok || (q.mu.allowance > 0 && time.Now().Before(since)) {
 		return time.Time{}, 0, false
 	}
-	return q.created.Add(stuck), q.mu.slowest, true
+	return since, q.mu.slowest, true
 }
 
 func (q *queue) setSyncing(since time.Time) {

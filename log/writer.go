@@ -213,6 +213,7 @@ func (w *writer) stall() *task {
 // commit performs one group commit, with at most one fsync. It then reports the result to
 // all appends of the batch. An error stops the log permanently.
 func (w *writer) commit(items []item, t *task) {
+	w.log.queue.expect(bytesOf(items, t))
 	err := w.log.failure.get()
 	if err == nil {
 		err = w.stage(items, t)
@@ -240,17 +241,30 @@ func (w *writer) commit(items []item, t *task) {
 	}
 	w.reset()
 	w.syncInBackground()
-	size := 0
+	weight := 0
 	for k := range items {
-		size += items[k].size
+		weight += w.log.queue.weight(&items[k])
 		if done := items[k].Done; done != nil {
 			done(err)
 		}
 	}
-	w.log.queue.finished(len(items), size)
+	w.log.queue.finished(len(items), weight)
 	if t != nil {
 		t.done <- err
 	}
+}
+
+// bytesOf returns about how much a batch writes. The task may be nil.
+func bytesOf(items []item, t *task) (bytes int) {
+	for k := range items {
+		bytes += items[k].size
+	}
+	if t != nil {
+		for k := range t.rewritten {
+			bytes += len(t.rewritten[k].payload)
+		}
+	}
+	return bytes
 }
 
 // stage encodes a batch. The entries that compaction copies must come before the appends, because an

@@ -157,12 +157,7 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	if n.role != Leader {
 		return 0, ErrNotLeader
 	}
-	// The limit doesn't apply while nothing is uncommitted, or a payload above MaxUncommitted could never be
-	// proposed.
-	if n.uncommitted > 0 && n.uncommitted+uint64(len(payload)) > n.config.MaxUncommitted {
-		return 0, errBusy
-	}
-	if n.changes.mayLoseSecondVoter() { // A group of two voters is changing its members.
+	if n.isBusyFor(len(payload)) {
 		return 0, errBusy
 	}
 	defer n.recoverRaft(&err)
@@ -173,6 +168,16 @@ func (n *Node) Propose(payload []byte) (index uint64, err error) {
 	n.proposed++
 	n.dirty = true
 	return n.lastProposed(), nil
+}
+
+// Accepts reports whether Propose would take a payload of this size now.
+func (n *Node) Accepts(size int) bool { return n.leads() && !n.Transferring() && !n.isBusyFor(size) }
+
+func (n *Node) isBusyFor(size int) bool {
+	// The limit doesn't apply while nothing is uncommitted, or a payload above MaxUncommitted could never be
+	// proposed.
+	isFull := n.uncommitted > 0 && n.uncommitted+uint64(size) > n.config.MaxUncommitted
+	return isFull || n.changes.mayLoseSecondVoter() // A group of two voters is changing its members.
 }
 
 // refusal returns the error for a proposal that raft dropped.

@@ -221,6 +221,17 @@ func (b *Backbone) Writable(c Class, to string, size int) bool {
 		b.conns[c].out.refusals([]uint8{n}, int64(size+messageCost)) == nil
 }
 
+// CarriesLarge reports whether a lane has a message of more than a quarter of its window that the peer has not consumed
+// yet. Later messages may wait long behind it, or get ErrFull. A datagram of the same class overtakes it.
+func (b *Backbone) CarriesLarge(c Class, to string) bool {
+	large := b.conns[c].out.large.Load()
+	if large == 0 {
+		return false
+	}
+	n, ok := b.other(to)
+	return ok && large&(1<<n) != 0
+}
+
 // Heard returns when a peer last sent any frame. If the peer has sent none yet, Heard returns when the
 // peer came up. If the peer is down, the result is zero. A live peer is heard at least every 100 ms.
 // A quiet peer counts as heard now, because its watchers have sent no alert.

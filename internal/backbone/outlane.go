@@ -2,6 +2,7 @@ package backbone
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,6 +30,7 @@ type outLane struct {
 	received   uint64 // payload bytes that have arrived. Invariant: received <= sent
 	cost       int64  // total cost of the accepted messages; a message costs its length plus messageCost
 	consumed   int64  // cost of the messages that the receiver has consumed; negative while earlier generations have unconsumed messages
+	largeEnd   int64  // the value of "cost" after the latest large message, until that is consumed; otherwise 0
 	queue      fifo[*frame]
 	pace       pace
 
@@ -43,6 +45,7 @@ type outgoing struct {
 	b          *Backbone
 	w          *writer
 	holdBroken bool
+	large      atomic.Uint64 // has bit n while the lane to broker n has a largeEnd; changes under mu
 	mu         struct {
 		sync.Mutex
 		links      []outLane // by broker number
@@ -123,6 +126,10 @@ func (o *outgoing) accept(to []uint8, cost int64) (taken []uint8, refusals []Ref
 		}
 		l.used = true
 		l.cost += cost
+		if cost > int64(o.b.config.Window/4) {
+			l.largeEnd = l.cost
+			o.large.Or(1 << n)
+		}
 		taken = append(taken, n)
 	}
 	return taken, refusals
@@ -211,6 +218,10 @@ func (o *outgoing) ack(from uint8, epoch uint64, c control, now time.Time) {
 	}
 	l.heard = now
 	l.consumed = max(l.consumed, c.consumed)
+	if l.largeEnd > 0 && l.consumed >= l.largeEnd {
+		l.largeEnd = 0
+		o.large.And(^(1 << from))
+	}
 	o.writeQueued(from, l)
 	writable := o.b.epochs[from].Load() != 0 && o.takeWritable(l)
 	o.mu.Unlock()
@@ -227,6 +238,7 @@ func (o *outgoing) newGeneration(n uint8, state laneState, epoch uint64) (tell b
 	for l.queue.len() > 0 {
 		l.queue.pop().release()
 	}
+	o.large.And(^(1 << n))
 	o.mu.generation++
 	closed := time.Now()
 	if l.state == laneOpening {

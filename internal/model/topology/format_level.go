@@ -107,6 +107,9 @@ const UnackedLevel = 8
 // OverridesLevel is the format level from which a queue may have overrides, and may be paused.
 const OverridesLevel = 8
 
+// OvertakingLevel is the format level from which a broker takes raft's messages as datagrams too.
+const OvertakingLevel = 8
+
 // AwaitingFeatures tells operators what a cluster lacks until it reaches FormatLevel.
 var AwaitingFeatures = []string{
 	"encryption by the cluster secret",

@@ -56,12 +56,13 @@ type Disk struct {
 
 	written int64 // see Written
 
-	syncTime  func() time.Duration
-	hangs     int // the calls of Hang that are not mended yet
-	failsSync bool
-	steps     uint64 // counts the operations that change or sync something
-	due       uint64 // the step before which onDue is called
-	onDue     func()
+	syncTime      func() time.Duration
+	rate, paidFor int64 // see SetRate; the value of "written" when the latest sync began
+	hangs         int   // the calls of Hang that are not mended yet
+	failsSync     bool
+	steps         uint64 // counts the operations that change or sync something
+	due           uint64 // the step before which onDue is called
+	onDue         func()
 }
 
 // New returns an empty disk with 1 TiB of free space. The seed decides what a loss of power tears.
@@ -127,6 +128,14 @@ func (d *Disk) SetSyncTime(duration func() time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncTime = duration
+}
+
+// SetRate makes each sync also sleep for the bytes that were written since the previous one, at a number of bytes per
+// second. 0 means no such sleep.
+func (d *Disk) SetRate(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.rate, d.paidFor = bytes, d.written
 }
 
 // Hang keeps all syncs from ending until the caller calls mend, once, or their process is killed. Reads and writes go

@@ -87,6 +87,10 @@ func (m *Mount) sync(path string, find func() (*node, error)) error {
 		if d.syncTime != nil {
 			takes = d.syncTime()
 		}
+		if d.rate > 0 {
+			takes += time.Duration(d.written-d.paidFor) * time.Second / time.Duration(d.rate)
+			d.paidFor = d.written
+		}
 		return nil
 	})
 	if err != nil {

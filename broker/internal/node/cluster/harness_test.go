@@ -130,6 +130,7 @@ func (b testBackbone) Broadcast(c backbone.Class, payload []byte) error {
 }
 
 func (testBackbone) Writable(backbone.Class, string, int) bool             { return true }
+func (testBackbone) CarriesLarge(backbone.Class, string) bool              { return false }
 func (testBackbone) Consumed(backbone.Class, string, int)                  {}
 func (testBackbone) Heard(string) time.Time                                { return time.Now() }
 func (testBackbone) IsSwitching(string) bool                               { return false }

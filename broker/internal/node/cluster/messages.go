@@ -9,9 +9,15 @@ import (
 	"github.com/mirrormq/mirrormq/internal/backbone"
 )
 
-// Datagram handles reports on health, heartbeats and elector messages.
-func (c *Cluster) Datagram(_ backbone.Class, from string, payload []byte) {
+// Datagram handles reports on health, heartbeats, elector messages, and raft's messages that have overtaken their lane.
+func (c *Cluster) Datagram(class backbone.Class, from string, payload []byte) {
 	c.starting.Wait()
+	if class == backbone.Replication {
+		if !c.takesNoEntries() {
+			c.Elections.ReceiveRaftDatagram(from, payload)
+		}
+		return
+	}
 	if payload = c.takeReport(from, payload); len(payload) > 0 {
 		c.Elections.ReceiveDatagram(from, payload)
 	}

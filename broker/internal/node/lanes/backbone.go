@@ -14,6 +14,7 @@ type Backbone interface {
 	Broadcast(c backbone.Class, payload []byte) error
 	SendLane(c backbone.Class, to []string, payload ...[]byte) error
 	Writable(c backbone.Class, to string, size int) bool
+	CarriesLarge(c backbone.Class, to string) bool
 	Consumed(c backbone.Class, from string, bytes int)
 	Heard(from string) time.Time
 	DeadLane(to string) (backbone.Class, bool)
@@ -36,6 +37,7 @@ func (noBackbone) Send(backbone.Class, string, []byte) error             { retur
 func (noBackbone) Broadcast(backbone.Class, []byte) error                { return nil }
 func (noBackbone) SendLane(backbone.Class, []string, ...[]byte) error    { return backbone.ErrDown }
 func (noBackbone) Writable(backbone.Class, string, int) bool             { return false }
+func (noBackbone) CarriesLarge(backbone.Class, string) bool              { return false }
 func (noBackbone) Consumed(backbone.Class, string, int)                  {}
 func (noBackbone) Heard(string) time.Time                                { return time.Time{} }
 func (noBackbone) HasLeft(string) bool                                   { return false }

@@ -11,6 +11,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/storage/snapshot"
 	"github.com/mirrormq/mirrormq/elect"
 	"github.com/mirrormq/mirrormq/internal/backbone"
+	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
 	"github.com/mirrormq/mirrormq/replicate"
 )
@@ -20,7 +21,8 @@ import (
 // elector's actions. The group's loop owns the election.
 type election struct {
 	*Config
-	balanceLimiter *elect.BalanceLimiter // shared by all elections
+	balanceLimiter *elect.BalanceLimiter                 // shared by all elections
+	byGroup        *base.Table[entry.GroupID, *election] // all elections
 
 	group   entry.GroupID
 	loop    *raftgroup.Loop
@@ -37,8 +39,9 @@ type election struct {
 	leader string
 	term   uint64
 	// followed holds the same string as leader, for other goroutines to read.
-	followed     atomic.Value
-	waitingBeats atomic.Int32 // see passBeat
+	followed         atomic.Value
+	waitingBeats     atomic.Int32 // see passBeat
+	waitingDatagrams atomic.Int32 // see ReceiveRaftDatagram
 
 	voters   []string                 // the voters last passed to the elector
 	known    atomic.Pointer[[]string] // the same list as voters, for other goroutines to read

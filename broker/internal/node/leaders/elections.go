@@ -71,7 +71,7 @@ func NewElections(config Config) *Elections { return &Elections{Config: config} 
 func (s *Elections) AddGroup(l *raftgroup.Loop, k *raftgroup.Checkpointer) error {
 	g := k.Group()
 	e := &election{
-		Config: &s.Config, balanceLimiter: &s.balanceLimiter,
+		Config: &s.Config, byGroup: &s.byGroup, balanceLimiter: &s.balanceLimiter,
 		group: g, loop: l, node: k.Node(), checkpoints: k, replica: s.Transfers.Add(l, k), gateway: s.Gateways.Get(g),
 	}
 	e.setVoters(e.voterNames(e.node.Members()))

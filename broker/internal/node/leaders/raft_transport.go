@@ -10,6 +10,7 @@ import (
 	"github.com/mirrormq/mirrormq/broker/internal/node/lanes"
 	"github.com/mirrormq/mirrormq/broker/internal/node/peers"
 	"github.com/mirrormq/mirrormq/broker/internal/storage/groupmsg"
+	"github.com/mirrormq/mirrormq/broker/internal/storage/raftgroup"
 	"github.com/mirrormq/mirrormq/internal/backbone"
 	"github.com/mirrormq/mirrormq/internal/base"
 	"github.com/mirrormq/mirrormq/internal/model/entry"
@@ -40,35 +41,57 @@ func (s *Elections) NewRaftTransport(g entry.GroupID) replicate.Transport {
 func (t *raftTransport) Send(messages []*raftpb.Message) {
 	t.envelopes = replicate.Coalesce(t.envelopes[:0], messages)
 	for _, e := range t.envelopes {
-		t.names = t.names[:0]
-		for _, id := range e.To {
-			// Skip unknown ids, and brokers that have lost their data but still use their old id.
-			if name := t.peers.BrokerOf(id); name != "" && t.peers.MayReceiveRaft(name) {
-				t.names = append(t.names, name)
-			}
-		}
-		t.head = replicate.AppendMessageHead(binary.AppendUvarint(t.head[:0], uint64(t.group)), e.To, e.Message)
-		t.pieces = append(t.pieces[:0], t.head)
-		for _, entry := range e.Message.GetEntries() {
-			t.pieces = append(t.pieces, entry.GetData())
-		}
-		err := t.lanes.Backbone().SendLane(backbone.Replication, t.names, t.pieces...)
-		clear(t.pieces)
-		if failed, is := errors.AsType[*backbone.SendError](err); is {
-			for _, r := range failed.Refusals {
-				// The report is handled later on the loop, so raft is not reentered while it sends.
-				t.byGroup.Get(t.group).reportUnreachable(r.To)
-			}
-		}
+		t.send(e)
 	}
 	for i := range t.envelopes {
 		t.envelopes[i].Message = nil // The next call reuses the list of recipients.
 	}
 }
 
+func (t *raftTransport) send(e replicate.Envelope) {
+	t.head = replicate.AppendMessageHead(binary.AppendUvarint(t.head[:0], uint64(t.group)), e.To, e.Message)
+	t.names = t.names[:0]
+	for _, id := range e.To {
+		// Skip unknown ids, and brokers that have lost their data but still use their old id.
+		name := t.peers.BrokerOf(id)
+		if name != "" && t.peers.MayReceiveRaft(name) && !t.bypassLarge(name, e.Message) {
+			t.names = append(t.names, name)
+		}
+	}
+	if len(t.names) == 0 {
+		return
+	}
+	t.pieces = append(t.pieces[:0], t.head)
+	size := 0
+	for _, entry := range e.Message.GetEntries() {
+		t.pieces = append(t.pieces, entry.GetData())
+		size += len(entry.GetData())
+	}
+	if limit := raftgroup.CopyTime(size); limit > 0 {
+		end := t.byGroup.Get(t.group).StandIn(limit)
+		defer end()
+	}
+	err := t.lanes.Backbone().SendLane(backbone.Replication, t.names, t.pieces...)
+	clear(t.pieces)
+	if failed, is := errors.AsType[*backbone.SendError](err); is {
+		for _, r := range failed.Refusals {
+			// The report is handled later on the loop, so raft is not reentered while it sends.
+			t.byGroup.Get(t.group).reportUnreachable(r.To)
+		}
+	}
+}
+
 // ReceiveRaft hands a raft message to its group. Unless it returns an error, it calls received.Consume once the
 // message is handled or dropped. That makes room on the lane for the sender's next messages.
 func (s *Elections) ReceiveRaft(from string, payload []byte, received lanes.Arrival) error {
+	return receiveRaft(s, from, payload, received)
+}
+
+// arrival is a message that counts against a bound until it is consumed.
+type arrival interface{ Consume() }
+
+// receiveRaft is generic, because an interface value would cost each message an allocation.
+func receiveRaft[A arrival](s *Elections, from string, payload []byte, received A) error {
 	id, n := binary.Uvarint(payload)
 	if n <= 0 {
 		return groupmsg.ErrMalformed

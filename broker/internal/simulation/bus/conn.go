@@ -48,7 +48,7 @@ func (c *conn) Publish(subject, reply string, frame []byte) {
 			r.count(frame)
 			r.show(frame)
 			own := bytes.Clone(frame)
-			r.send(func() { r.to.Receive(own) })
+			r.sendBytes(len(own), func() { r.to.Receive(own) })
 			reached = true
 		}
 		if r.to.RequestSubject == subject {

@@ -37,12 +37,15 @@ func openRoute(a, b *conn) *route {
 }
 
 // send makes the other end's goroutine call a function, unless the route breaks first.
-func (r *route) send(call func()) {
+func (r *route) send(call func()) { r.sendBytes(0, call) }
+
+// sendBytes is like send, for a frame of the given size.
+func (r *route) sendBytes(size int, call func()) {
 	if r.closed {
 		return
 	}
 	r.inFlight++
-	r.lane.Send(func() {
+	r.lane.SendBytes(size, func() {
 		r.to.bus.mu.Lock()
 		defer r.to.bus.mu.Unlock()
 		r.inFlight--

@@ -13,12 +13,14 @@ type Lane struct {
 	// refused runs at the sender if the receiver has ended, and its host says so. It may be nil.
 	refused func()
 	flight  []message
+	// busyUntil is when the lane has transmitted the bytes so far: see SetBandwidth.
+	busyUntil time.Duration
 }
 
 type message struct {
 	due    time.Duration
 	do     func()
-	isHeld bool // a sick link delays it
+	isHeld bool // a sick link or the bandwidth delays it
 }
 
 // LaneTo returns a new lane from p to another process.
@@ -26,10 +28,24 @@ func (p *Process) LaneTo(to *Process) *Lane { return &Lane{from: p, to: to} }
 
 // Send makes the receiver call do, in its own bubble. The function must not block. It is dropped if
 // either process has ended.
-func (l *Lane) Send(do func()) {
-	l.from.w.mu.Lock()
-	defer l.from.w.mu.Unlock()
+func (l *Lane) Send(do func()) { l.SendBytes(0, do) }
+
+// SendBytes is like Send, for a message whose size counts against the bandwidth.
+func (l *Lane) SendBytes(size int, do func()) {
+	w := l.from.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.bandwidth > 0 {
+		l.busyUntil = max(l.busyUntil, w.Now()) + time.Duration(size)*time.Second/time.Duration(w.bandwidth)
+	}
 	l.send(do)
+}
+
+// SetBandwidth limits each lane to a number of bytes per second, for the messages of SendBytes. 0 means no limit.
+func (w *World) SetBandwidth(bytes int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.bandwidth = bytes
 }
 
 // Clear drops what is in flight.
@@ -64,7 +80,7 @@ func (l *Lane) send(do func()) {
 		w.busy = append(w.busy, l)
 	}
 	hosts := [2]string{l.from.host, l.to.host}
-	held := w.sickLinks[hosts].draw(w.random)
+	held := w.sickLinks[hosts].draw(w.random) + max(l.busyUntil-w.Now(), 0)
 	l.flight = append(l.flight, message{due: w.Now() + w.delay() + w.distances[hosts] + held, do: do, isHeld: held > 0})
 }
 

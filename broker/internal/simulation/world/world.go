@@ -46,6 +46,7 @@ type World struct {
 	sickLinks map[[2]string]SickLink      // see SpoilLink
 	shares    map[string]time.Duration    // by host: see Starve
 	noStalls  bool                        // see EndStalls
+	bandwidth int                         // see SetBandwidth
 	listeners map[string]*listener
 	ports     int
 }

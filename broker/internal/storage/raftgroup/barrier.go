@@ -21,8 +21,9 @@ const electionTimeout = time.Second
 
 // checkPause measures how long the loop did not run, and reports whether that pause was longer than
 // an election timeout. Messages queued during the pause are older than they appear. So after such a
-// long pause, a leader must step down before raft handles those messages.
-func (l *Loop) checkPause(now time.Time) bool {
+// long pause, a leader must step down before raft handles those messages. The allowance postpones only that step, and
+// not the barrier.
+func (l *Loop) checkPause(now time.Time, allowance time.Duration) bool {
 	var stood time.Duration
 	if !l.lastRound.IsZero() && !l.quiescence.quiescent { // For a quiescent loop, Rouse verifies leadership.
 		stood = now.Sub(l.lastRound)
@@ -30,7 +31,7 @@ func (l *Loop) checkPause(now time.Time) bool {
 	if stood > pause.Threshold && l.config.Clustered && l.term != 0 {
 		l.submitBarrier()
 	}
-	long := stood > electionTimeout
+	long := stood > electionTimeout+allowance
 	if long {
 		l.config.Logger.Warn("the group was paused", "group", l.config.Name, "for", stood)
 		l.consensus.Paused()

@@ -120,6 +120,11 @@ func (l *Loop) propose() bool {
 	proposed := false
 	for l.term != 0 && len(l.pending) > 0 && l.consensus.InFlight() < maxInFlight {
 		count, size := l.nextBatch()
+		// A large payload is too costly to build in vain, in each round until the earlier entries are committed.
+		if size > MaxBatchBytes && !l.consensus.Accepts(size) {
+			return proposed
+		}
+		l.expectCopying(size)
 		l.proposedAt = l.Now()
 		payload := l.machine.AppendBatch(l.batchBuffer(size), l.proposedAt.UnixNano())
 		for _, s := range l.pending[:count] {
@@ -127,6 +132,9 @@ func (l *Loop) propose() bool {
 			payload = l.machine.AppendSubmission(payload, s.Session, s.Seq, s.Ops)
 		}
 		index, err := l.consensus.Propose(payload)
+		if size > MaxBatchBytes {
+			GiveOps(payload)
+		}
 		if err != nil {
 			// This broker no longer leads, or too much data is uncommitted. Retry at the next tick or
 			// when a write completes.
@@ -161,11 +169,11 @@ func (l *Loop) nextBatch() (count, size int) {
 	return count, size
 }
 
-// batchBuffer returns an empty buffer with room for the given number of bytes. Buffers are reused
-// unless they are larger than MaxBatchBytes.
+// batchBuffer returns an empty buffer with room for the given number of bytes. One that is larger
+// than MaxBatchBytes belongs to the pool of ops.
 func (l *Loop) batchBuffer(size int) []byte {
 	if size > MaxBatchBytes {
-		return make([]byte, 0, size)
+		return TakeOpsFor(size)
 	}
 	if cap(l.spareBatch) < size {
 		l.spareBatch = make([]byte, 0, max(size, 4<<10))

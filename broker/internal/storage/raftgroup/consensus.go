@@ -13,6 +13,8 @@ import (
 type Consensus interface {
 	// Propose copies the payload and returns the index that its entry will have.
 	Propose(payload []byte) (index uint64, err error)
+	// Accepts reports whether Propose would take a payload of this size now.
+	Accepts(size int) bool
 	// MarkEarly lets the entry of the last Propose be applied before its fsync.
 	MarkEarly()
 	// Advance applies committed entries. It returns true if it stopped early so that the loop can do
@@ -94,4 +96,7 @@ type Elections interface {
 	// Quiesced is called when the loop stops ticking, and Roused when it starts again.
 	Quiesced(now time.Time)
 	Roused(now time.Time)
+	// StandIn keeps this leader from seeming lost while its loop copies a large entry. That lasts until the call of
+	// end, but at most for the given time.
+	StandIn(limit time.Duration) (end func())
 }

@@ -23,11 +23,16 @@ type scriptedConsensus struct {
 	readConfirmed uint64
 	silent        bool // the mirrors do not answer
 	transferring  bool
+	isFull        bool   // Accepts returns false
+	onPropose     func() // may be nil
 }
 
 func (o *scriptedConsensus) Propose(payload []byte) (uint64, error) {
 	if o.term == 0 {
 		return 0, replicate.ErrNotLeader
+	}
+	if o.onPropose != nil {
+		o.onPropose()
 	}
 	o.proposals = append(o.proposals, slices.Clone(payload))
 	return uint64(len(o.proposals)), nil
@@ -46,6 +51,7 @@ func (o *scriptedConsensus) Advance(apply replicate.Apply) (bool, error) {
 
 func (o *scriptedConsensus) Completed(replicate.Completion) { o.calls = append(o.calls, "completed") }
 func (o *scriptedConsensus) Tick()                          { o.calls = append(o.calls, "tick") }
+func (o *scriptedConsensus) Accepts(int) bool               { return !o.isFull }
 func (o *scriptedConsensus) InFlight() int                  { return 0 }
 func (o *scriptedConsensus) AppendsDelayed() bool           { return false }
 func (o *scriptedConsensus) MarkEarly()                     { o.calls = append(o.calls, "early") }

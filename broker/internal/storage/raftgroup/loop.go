@@ -79,6 +79,7 @@ type Loop struct {
 	reads      reads
 	lease      readLease
 	quiescence quiescence
+	long       longRound
 
 	pending    []*Submission // submissions that are not proposed yet
 	lingerEnd  time.Time     // until when they may wait for further submissions; zero if they may not
@@ -233,7 +234,7 @@ func (l *Loop) Stopping() bool { return base.IsClosed(l.quit) && !base.IsClosed(
 // Tick is called every TickInterval, or less often while the loop is quiescent.
 func (l *Loop) Tick() {
 	now := l.Now()
-	l.checkPause(now)
+	l.checkPause(now, 0)
 	l.considerQuiescence(now)
 	if l.quiescence.quiescent {
 		return
@@ -249,7 +250,7 @@ func (l *Loop) Tick() {
 
 // Round makes one pass over the pending work, and reports whether more may remain.
 func (l *Loop) Round() bool {
-	l.checkPause(l.Now())
+	l.checkPause(l.Now(), 0)
 	busy := l.handleMail()
 	if l.err != nil {
 		l.refusePending(l.err)
@@ -259,12 +260,13 @@ func (l *Loop) Round() bool {
 	proposed := !l.isInDoubt && l.propose()
 	l.sendReadIndex()
 	more, err := l.consensus.Advance(l.applyEntry)
+	allowance := l.endCopying()
 	if err != nil {
 		l.fail(err)
 		return false
 	}
 	l.noteElection()
-	if l.checkPause(l.Now()) {
+	if l.checkPause(l.Now(), allowance) {
 		return true // Confirm nothing until the consensus has handled the pause that was just detected.
 	}
 	l.followLeadership()

@@ -52,6 +52,7 @@ func (m *MemoryLog) Advance(apply replicate.Apply) (more bool, err error) {
 }
 
 func (m *MemoryLog) Completed(replicate.Completion) {}
+func (m *MemoryLog) Accepts(int) bool               { return true }
 func (m *MemoryLog) MarkEarly()                     {}
 func (m *MemoryLog) Tick()                          {}
 func (m *MemoryLog) Paused()                        {}

@@ -17,6 +17,11 @@ func (e *calmElections) MayQuiesce(time.Time) bool { return !e.busy }
 func (e *calmElections) Quiesced(time.Time)        { e.told = append(e.told, "quiesced") }
 func (e *calmElections) Roused(time.Time)          { e.told = append(e.told, "roused") }
 
+func (e *calmElections) StandIn(time.Duration) (end func()) {
+	e.told = append(e.told, "stands in")
+	return func() { e.told = append(e.told, "ended") }
+}
+
 // quiescentLoop returns a leader's loop that has become quiescent.
 func quiescentLoop(t *testing.T) (*loopUnderTest, *calmElections) {
 	t.Helper()
