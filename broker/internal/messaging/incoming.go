@@ -60,13 +60,16 @@ func (in *incoming) grow(n int) {
 	if in.reserved {
 		step *= reservedGrowth
 	}
-	if step < rest || in.target == nil || in.size < hugeContent {
-		in.assembled = slices.Grow(in.assembled, min(step, rest))
-		return
+	old := in.assembled
+	switch {
+	case in.size < hugeContent:
+		in.assembled = slices.Grow(old, min(step, rest))
+	case step >= rest && in.target != nil:
+		in.assembled = append(raftgroup.TakeOpsFor(len(old)+rest), old...)
+		raftgroup.GiveOps(old)
+	default: // slices.Grow would clear the new room in one step, for which a garbage collection makes the process wait.
+		in.assembled = append(make([]byte, 0, len(old)+min(step, rest)), old...)
 	}
-	whole := append(raftgroup.TakeOpsFor(len(in.assembled)+rest), in.assembled...)
-	raftgroup.GiveOps(in.assembled)
-	in.assembled = whole
 }
 
 // holdContent adds the memory of the partly received publish to the connection's held memory.

@@ -124,7 +124,7 @@ func (l *Loop) propose() bool {
 		if size > MaxBatchBytes && !l.consensus.Accepts(size) {
 			return proposed
 		}
-		l.expectCopying(size)
+		l.long.expect(size, l.elections)
 		l.proposedAt = l.Now()
 		payload := l.machine.AppendBatch(l.batchBuffer(size), l.proposedAt.UnixNano())
 		for _, s := range l.pending[:count] {
@@ -173,7 +173,7 @@ func (l *Loop) nextBatch() (count, size int) {
 // than MaxBatchBytes belongs to the pool of ops.
 func (l *Loop) batchBuffer(size int) []byte {
 	if size > MaxBatchBytes {
-		return TakeOpsFor(size)
+		return withPages(TakeOpsFor(size))
 	}
 	if cap(l.spareBatch) < size {
 		l.spareBatch = make([]byte, 0, max(size, 4<<10))

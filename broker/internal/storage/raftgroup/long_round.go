@@ -27,23 +27,36 @@ type longRound struct {
 	standIns  []func()      // the results of Elections.StandIn
 }
 
-// expectCopying announces an entry of the given size.
-func (l *Loop) expectCopying(size int) {
+// expect announces an entry of the given size. The elections may be nil.
+func (r *longRound) expect(size int, elections Elections) {
 	took := CopyTime(size)
 	if took == 0 {
 		return
 	}
-	l.long.allowance += took
-	if l.elections != nil {
-		l.long.standIns = append(l.long.standIns, l.elections.StandIn(took))
+	r.allowance += took
+	if elections != nil {
+		r.standIns = append(r.standIns, elections.StandIn(took))
 	}
 }
 
-// endCopying returns the round's allowance.
-func (l *Loop) endCopying() (allowance time.Duration) {
-	for _, end := range l.long.standIns {
+// end returns the round's allowance.
+func (r *longRound) end() (allowance time.Duration) {
+	for _, end := range r.standIns {
 		end()
 	}
-	allowance, l.long = l.long.allowance, longRound{}
+	allowance, *r = r.allowance, longRound{}
 	return allowance
+}
+
+// withPages makes the system provide the pages of an empty buffer for a large entry, and returns the buffer. That is
+// most of the time of a copy into new memory. Go can't interrupt a copy, so a garbage collection would make the whole
+// process wait for it.
+func withPages(buffer []byte) []byte {
+	const pageBytes = 4 << 10
+	if room := buffer[:cap(buffer)]; len(room) >= leastLargeEntry {
+		for i := 0; i < len(room); i += pageBytes {
+			room[i] = 0
+		}
+	}
+	return buffer
 }

@@ -260,7 +260,7 @@ func (l *Loop) Round() bool {
 	proposed := !l.isInDoubt && l.propose()
 	l.sendReadIndex()
 	more, err := l.consensus.Advance(l.applyEntry)
-	allowance := l.endCopying()
+	allowance := l.long.end()
 	if err != nil {
 		l.fail(err)
 		return false
