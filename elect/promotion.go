@@ -77,6 +77,16 @@ type Promotion struct {
 	Positions []MirrorPosition
 }
 
+// completedBy combines a mirror's own observation with the new leader's report. A leader that succeeds itself after
+// a pause of its process counts only from the end of that pause, so the mirror knows better how long it was missing.
+func (p Promotion) completedBy(report Promotion) Promotion {
+	report.When = p.When
+	if report.From == report.To && p.From == report.From && (report.Reason == Silent || report.Reason == Gone) {
+		report.Leaderless = max(report.Leaderless, p.Leaderless)
+	}
+	return report
+}
+
 // promotionWait is how long a mirror waits for the new leader's report of a promotion. If no report
 // arrives, the mirror records its own observation.
 const promotionWait = 200 * time.Millisecond
@@ -122,8 +132,7 @@ func (e *Elector) promoted(now time.Time, to string, term uint64) Reason {
 		}
 		e.announce(p)
 	case e.earlyPromotion != nil && e.earlyPromotion.Term == term:
-		p = *e.earlyPromotion
-		p.When = now
+		p = p.completedBy(*e.earlyPromotion)
 		e.record(p)
 	case known:
 		e.pendingPromotion, e.pendingUntil = &p, now.Add(promotionWait)
@@ -141,8 +150,7 @@ func (e *Elector) receivePromotion(now time.Time, from string, m Message) {
 	switch {
 	case p.To != from:
 	case e.pendingPromotion != nil && e.pendingPromotion.Term == p.Term && e.pendingPromotion.To == p.To:
-		p.When = e.pendingPromotion.When
-		e.record(p)
+		e.record(e.pendingPromotion.completedBy(p))
 	case p.Term > e.leader.term:
 		e.earlyPromotion = &p
 		e.hearLeader(now, from, p.Term)

@@ -101,23 +101,42 @@ func addMirrors(groups []apitypes.ClusterGroup, broker string, reported []apityp
 	}
 }
 
-// addPromotions adds the promotions that only another broker has seen, because this one was down or partitioned. It
-// adds none once this broker has forgotten some: its totals may then include them already.
+// addPromotions merges another broker's promotions into this broker's, which may have been down, paused or partitioned.
+// It adds none once this broker has forgotten some: its totals may then include them already.
 func addPromotions(c *apitypes.Cluster, theirs []apitypes.Promotion) {
-	if c.PromotionsTotal > uint64(len(c.Promotions)) {
-		return
-	}
+	hasForgotten := c.PromotionsTotal > uint64(len(c.Promotions))
 	for _, p := range theirs {
-		if slices.ContainsFunc(c.Promotions, func(known apitypes.Promotion) bool { return known.Group == p.Group && known.Term == p.Term }) {
+		i := slices.IndexFunc(c.Promotions, func(known apitypes.Promotion) bool { return known.Group == p.Group && known.Term == p.Term })
+		wasClean := i < 0 || c.Promotions[i].Clean
+		switch {
+		case i < 0 && !hasForgotten:
+			c.Promotions = append(c.Promotions, p)
+			c.PromotionsTotal++
+		case i >= 0 && isBetterRecord(&p, &c.Promotions[i]):
+			c.Promotions[i] = p
+		default:
 			continue
 		}
-		c.Promotions = append(c.Promotions, p)
-		c.PromotionsTotal++
-		if !p.Clean {
+		if wasClean && !p.Clean {
 			c.PromotionsUnclean++
 		}
 	}
 	base.SortStable(c.Promotions, func(a, b apitypes.Promotion) int { return b.When.Compare(a.When) })
+}
+
+// isBetterRecord compares two brokers' records of one promotion. A broker that has missed the election records it late.
+// Without the new leader's report, it also knows no reason, and takes the promotion for clean.
+func isBetterRecord(a, b *apitypes.Promotion) bool {
+	const unknown = "raft"
+	switch {
+	case a.Clean != b.Clean:
+		return !a.Clean
+	case (a.Reason == unknown) != (b.Reason == unknown):
+		return b.Reason == unknown
+	case a.From == a.To && a.Leaderless != b.Leaderless: // A paused leader doesn't count its pause.
+		return a.Leaderless > b.Leaderless
+	}
+	return a.When.Before(b.When)
 }
 
 // transferRequest is the body of POST /api/cluster/transfer.
