@@ -44,6 +44,19 @@ func (e *endpoint) address() string { return net.JoinHostPort(e.host, e.port) }
 // LocalURI returns the URI of a vhost of this cluster.
 func LocalURI(vhost string) string { return "amqp:///" + url.PathEscape(vhost) }
 
+// NameOneVhost reports whether all of a shovel's URIs name the same vhost at the same address.
+func NameOneVhost(uris []string) bool {
+	places := make(map[[2]string]bool)
+	for _, uri := range uris {
+		e, err := parseAddress(uri)
+		if err != nil {
+			return false
+		}
+		places[[2]string{e.address(), cmp.Or(e.Vhost, "/")}] = true
+	}
+	return len(places) == 1
+}
+
 // RedactURI returns a URI without its user, password and query. Nothing of an invalid URI is shown,
 // because any part of it may be a misplaced password.
 func RedactURI(uri string) string {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	amqp091 "github.com/rabbitmq/amqp091-go"
@@ -23,6 +24,9 @@ const (
 	protocol10    = "amqp10"
 	protocolLocal = "local"
 )
+
+// defaultExchange is the name of the exchange "" in the HTTP API and in permissions.
+const defaultExchange = "amq.default"
 
 const (
 	shovelPrefetch       = 1000
@@ -105,7 +109,28 @@ func (s *shovel) parse(value string, isAdministrator bool) (problem string) {
 	} else {
 		s.parseProperties(k)
 	}
+	switch {
+	case s.static: // An invalid static shovel would keep its broker from starting.
+	case s.from.isDefaultExchange():
+		k.Fail("the default exchange can't be a source, because it takes no bindings: use 'src-queue'")
+	case s.isLoop():
+		k.Fail("the source and the destination are the same queue, so its messages would circle forever")
+	}
 	return k.Finish()
+}
+
+func (e *shovelEnd) isDefaultExchange() bool { return e.exchange != nil && *e.exchange == "" }
+
+// isLoop reports whether the shovel puts a queue's messages back into that queue, and never ends.
+func (s *shovel) isLoop() bool {
+	target := s.to.queue
+	if s.to.isDefaultExchange() {
+		target = link.OrEmpty(s.to.key)
+	}
+	if target == "" || target != s.from.queue || s.deleteAfter != deleteNever || s.lifetime > 0 {
+		return false
+	}
+	return pumps.NameOneVhost(slices.Concat(s.from.uris, s.to.uris))
 }
 
 // parseStaticKeys reads the keys that RabbitMQ has only for static shovels.
@@ -130,6 +155,9 @@ func (e *shovelEnd) parse(k *linkkeys.Reader, side string, isAdministrator bool)
 		return
 	}
 	e.queue, e.exchange, e.key = k.Name(side+"-queue"), k.Text(side+"-exchange"), k.Text(side+"-exchange-key")
+	if link.OrEmpty(e.exchange) == defaultExchange {
+		e.exchange = new(string)
+	}
 	e.queueArgs, e.predeclared = k.Table(side+"-queue-args"), k.Flag(side+"-predeclared")
 	if e.queue != "" && e.exchange != nil {
 		k.Fail("Cannot specify '%s-exchange' and '%[1]s-queue'", side)

@@ -13,6 +13,14 @@ func TestShovelsAreValidated(t *testing.T) {
 		{queue + `"src-protocol":"local","reconnect-delay":0.5,"dest-exchange":"","src-consumer-args":{"x-priority":1}`, ""},
 		{ends10 + `"dest-address":"b","dest-properties":{"subject":"s","colour":"red"},"dest-message-annotations":{"x-a":"b"}`, ""},
 		{queue + `"internal":true,"internal_owner":{"kind":"queue","name":"q","virtual_host":"/"},"src-consumer-name":""`, ""},
+		{queue + `"dest-queue":"q"`, "would circle forever"},
+		{queue + `"dest-exchange":"amq.default","dest-exchange-key":"q"`, "would circle forever"},
+		{`"src-uri":"amqp://","dest-uri":"amqp:///%2f","src-queue":"q","dest-queue":"q"`, "would circle forever"},
+		{`"src-uri":"amqp://a:b@north","dest-uri":"amqp://north:5672","src-queue":"q","dest-queue":"q"`, "would circle forever"},
+		{`"src-uri":"amqp://","dest-uri":"amqp:///shop","src-queue":"q","dest-queue":"q"`, ""},
+		{`"src-uri":"amqp://","dest-uri":"amqp://north","src-queue":"q","dest-queue":"q"`, ""},
+		{queue + `"dest-queue":"q","src-delete-after":"queue-length"`, ""},
+		{ends + `"src-exchange":"amq.default","dest-queue":"q"`, "can't be a source"},
 		{queue + `"src-delete-after-duration":"1m"`, "src-delete-after-duration should be"},
 		{`"src-queue":"q","dest-uri":"amqp://"`, `Key "src-uri" not found`},
 		{`"src-queue":"q","src-uri":[],"dest-uri":"amqp://"`, "src-uri must list"},
@@ -39,6 +47,15 @@ func TestShovelsAreValidated(t *testing.T) {
 	} {
 		if _, got := parseShovel("{"+c[0]+"}", false); !strings.Contains(got, c[1]) || (got == "") != (c[1] == "") {
 			t.Errorf("%s:\ngot %q, want %q", c[0], got, c[1])
+		}
+	}
+}
+
+func TestTheDefaultExchangeHasBothItsNames(t *testing.T) {
+	for _, name := range []string{"", "amq.default"} {
+		s, problem := parseShovel(`{"src-uri":"amqp://","dest-uri":"amqp://","src-queue":"q","dest-exchange":"`+name+`"}`, false)
+		if problem != "" || *s.to.exchange != "" || s.to.describe().Exchange != "amq.default" {
+			t.Errorf("%q: got the exchange %q, shown as %+v, and the problem %q; want \"\", shown as amq.default", name, *s.to.exchange, s.to.describe(), problem)
 		}
 	}
 }

@@ -53,6 +53,9 @@ func (s *shovel) spec(p parameters.Parameter, problem string) link.Spec {
 
 func (e *shovelEnd) describe() apitypes.LinkEnd {
 	d := apitypes.LinkEnd{Protocol: e.protocol, Queue: e.queue, Exchange: link.OrEmpty(e.exchange), RoutingKey: link.OrEmpty(e.key), Address: e.address}
+	if e.isDefaultExchange() {
+		d.Exchange = defaultExchange // Without a name, each message would seem to keep its own exchange.
+	}
 	if len(e.uris) > 0 {
 		d.URI = pumps.RedactURI(e.uris[0])
 	}
