@@ -20,4 +20,6 @@ type Route struct {
 // Routed says whether a published message reached a queue.
 type Routed struct {
 	Routed bool `json:"routed"`
+	// Duplicate is set if all its queues have dropped the message because of its deduplication key.
+	Duplicate bool `json:"duplicate,omitempty"`
 }

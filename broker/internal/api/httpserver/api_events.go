@@ -28,6 +28,7 @@ type eventQuery struct {
 	seconds       uint64 // the greatest age
 	limit         uint64
 	vhost, user   string
+	name          string   // the whole name
 	words         []string // in lower case
 }
 
@@ -36,7 +37,8 @@ func eventQueryOf(w http.ResponseWriter, r *http.Request) (q eventQuery, ok bool
 	given := r.URL.Query()
 	q = eventQuery{
 		before: math.MaxUint64, seconds: math.MaxUint64, limit: defaultPageSize,
-		vhost: given.Get("vhost"), user: given.Get("user"), words: strings.Fields(strings.ToLower(given.Get("search"))),
+		vhost: given.Get("vhost"), user: given.Get("user"), name: given.Get("name"),
+		words: strings.Fields(strings.ToLower(given.Get("search"))),
 	}
 	if len(given.Get("search")) > maxFilter {
 		badRequest(w, fmt.Sprintf("search: want at most %d bytes", maxFilter))
@@ -60,7 +62,7 @@ func (q *eventQuery) matches(e *apitypes.Event) bool {
 	if e.ID >= q.before || time.Since(e.Time).Seconds() > float64(q.seconds) {
 		return false
 	}
-	if (q.vhost != "" && e.Vhost != q.vhost) || (q.user != "" && e.User != q.user) {
+	if (q.vhost != "" && e.Vhost != q.vhost) || (q.user != "" && e.User != q.user) || (q.name != "" && e.Name != q.name) {
 		return false
 	}
 	text := strings.ToLower(strings.Join([]string{e.Kind, e.Vhost, e.Name, e.Details, e.User, e.Address, e.Via, e.Node}, " "))

@@ -107,12 +107,13 @@ func (s *messageHandlers) publish(w http.ResponseWriter, r *http.Request, args [
 	if _, ok := s.exchangeAPI.shownExchange(w, r, args); !ok {
 		return
 	}
-	var routed bool
+	var result apitypes.Routed
 	if s.asClient(w, r, args[0], func(c *inprocess.Client) (err error) {
-		routed, err = c.Publish(exchangeIn(args[1]), *p.RoutingKey, given, body)
+		result.Routed, err = c.Publish(exchangeIn(args[1]), *p.RoutingKey, given, body)
+		result.Duplicate = err == nil && c.WasDuplicate()
 		return err
 	}) {
-		writeJSON(w, apitypes.Routed{Routed: routed})
+		writeJSON(w, result)
 	}
 }
 

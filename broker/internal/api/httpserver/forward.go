@@ -38,6 +38,7 @@ func (s *peers) askOthers(w http.ResponseWriter, r *http.Request, path string) [
 // askForLists sends the request for a list to all other brokers. A broker that refuses counts as missing too:
 // its release may lack the route.
 func (s *peers) askForLists(w http.ResponseWriter, r *http.Request) []reply {
+	s.noteUnreachable(w, r)
 	replies := s.askOthers(w, r, pathOf(r))
 	var missing []string
 	for _, a := range replies {
@@ -49,6 +50,24 @@ func (s *peers) askForLists(w http.ResponseWriter, r *http.Request) []reply {
 		w.Header().Set(missingHeader, strings.Join(missing, ", "))
 	}
 	return replies
+}
+
+// noteUnreachable sets unreachableHeader. Such a broker may be paused or partitioned, and still have clients.
+func (s *peers) noteUnreachable(w http.ResponseWriter, r *http.Request) {
+	if ownOnly(r) {
+		return
+	}
+	asked := s.names()
+	var names []string
+	for _, b := range s.brokers() {
+		hasClients := b.State != "removed" && b.State != "standby"
+		if hasClients && b.Name != s.self() && !slices.Contains(asked, b.Name) {
+			names = append(names, b.Name)
+		}
+	}
+	if names != nil {
+		w.Header().Set(unreachableHeader, strings.Join(names, ", "))
+	}
 }
 
 // pathOf returns the request's path without the /api/ prefix.
@@ -67,6 +86,7 @@ func (s *peers) forwardToOwner(w http.ResponseWriter, r *http.Request) {
 		if silent := silentOf(replies); silent != nil {
 			noAnswer(w, silent)
 		} else {
+			s.noteUnreachable(w, r)
 			notFound(w)
 		}
 		return

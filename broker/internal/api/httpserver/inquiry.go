@@ -24,6 +24,9 @@ const (
 	silentTime = 10 * time.Second
 	// missingHeader is the HTTP header that lists the brokers whose data is missing from a response.
 	missingHeader = "X-Missing-Brokers"
+	// unreachableHeader lists the members that were not even asked for their clients. They are not in missingHeader,
+	// because RabbitMQ's tools must succeed while a broker is down.
+	unreachableHeader = "X-Unreachable-Brokers"
 )
 
 // question is an API request that one broker sends to another on behalf of a user.

@@ -107,3 +107,14 @@ func TestAnswerRecoversFromPanic(t *testing.T) {
 		t.Errorf("the answer after a panic is %q, want nil", got)
 	}
 }
+
+func TestAnswersAboutClientsNameTheUnreachableBroker(t *testing.T) {
+	s, fakes := brokersOf()
+	delete(fakes[0].others, "b3")
+	for path, want := range map[string]string{"connections": "b3", "connections/none": "b3", "channels/none": "b3", "connections?own=true": ""} {
+		header := serve(s, request("GET", "/api/"+path)).Header()
+		if got := header.Get(unreachableHeader); got != want || header.Get(missingHeader) != "" {
+			t.Errorf("%s: got the headers %v, want %q as unreachable, and no broker as missing", path, header, want)
+		}
+	}
+}

@@ -104,6 +104,9 @@ func connect(ctx context.Context, service *messaging.Service, out *output, who m
 
 func (c *Client) openChannel() (err error) {
 	c.channel, err = c.conn.OpenChannel(1, sink{c.out, c})
+	if err == nil {
+		c.channel.Publisher.ReportDuplicates(c.out.appendDuplicate)
+	}
 	return err
 }
 
@@ -237,7 +240,7 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 	if n, most := len(properties), c.maxProperties; n > most {
 		return false, apitypes.Invalid("the properties take %d bytes, but a frame holds only %d", n, most)
 	}
-	c.out.returned = false
+	c.out.returned, c.out.duplicate = false, false
 	answer, err := c.ask(nil, func() error {
 		if err := cmp.Or(c.channel.EnableConfirms(), c.channel.Publisher.BeginPublish([]byte(exchange), []byte(key), true)); err != nil {
 			return err
@@ -259,6 +262,10 @@ func (c *Client) Publish(exchange, key string, p amqp.Properties, body []byte) (
 	}
 	return answer == yes && !c.out.returned, err
 }
+
+// WasDuplicate reports whether all queues have dropped the last confirmed message because of its deduplication key.
+// It has the limits of messaging.Publisher.ReportDuplicates.
+func (c *Client) WasDuplicate() bool { return c.out.duplicate }
 
 // addContent completes the publish that has begun.
 func (c *Client) addContent(properties amqp.RawProperties, body []byte) error {

@@ -28,6 +28,7 @@ type output struct {
 	stop                context.CancelCauseFunc // ends the client's requests
 	answers             chan byte               // has room for the one answer that can be outstanding
 	returned            bool                    // the last publish has reached no queue
+	duplicate           bool                    // its queues have dropped the last publish
 	got                 *messaging.Delivery
 }
 
@@ -82,6 +83,11 @@ func (o *output) AppendCancelled(dst []byte, _ string) []byte {
 
 func (o *output) AppendReturn(dst []byte, _ entry.Content) []byte {
 	o.returned = true
+	return dst
+}
+
+func (o *output) appendDuplicate(dst []byte, _ uint64) []byte {
+	o.duplicate = true
 	return dst
 }
 
