@@ -20,9 +20,6 @@ export function at(parts: TemplateStringsArray, ...names: string[]): string {
 type Listener = () => void;
 const signedOut = new Set<Listener>();
 
-/** signedIn names the event that fires when the user has signed in again. */
-export const signedIn = "signed-in";
-
 /** contact holds the name of the broker that answered last, the time since which it has not, and the change event. */
 export const contact = { event: "contact", broker: "", silentSince: 0 };
 
@@ -51,6 +48,10 @@ export function onSignedOut(f: Listener): Listener {
   return () => signedOut.delete(f);
 }
 
+/** asHeader returns a text's UTF-8 with one character for each byte, as fetch sends it. It drops control characters. */
+const asHeader = (text: string): string =>
+  String.fromCharCode(...new TextEncoder().encode(text.replace(/\p{Cc}/gu, " ")));
+
 async function ask(
   method: string,
   path: string,
@@ -64,7 +65,7 @@ async function ask(
   }
   const headers: Record<string, string> = { "X-Requested-With": "MirrorMQ" };
   for (const [name, text] of Object.entries(more)) {
-    if (text) headers[name] = text.replace(/[^\x20-\x7e]/g, "?"); // Headers allow only printable ASCII.
+    if (text) headers[name] = asHeader(text);
   }
   if (body !== undefined) headers["Content-Type"] = "application/json";
   try {
@@ -92,14 +93,26 @@ const plainRefusals = new Map([
   ["Not administrator user", "This needs a user with the tag “administrator”."],
   ["User not authorised to access virtual host", "You have no permissions in this virtual host."],
   ["User not authorised to access object", "This belongs to another user."],
+  ["Not Found", "This does not exist, or was deleted."],
+  ["vhost_or_user_not_found", "The user or the virtual host does not exist."],
+  ["not_json", "This is not a JSON object."],
 ]);
+
+/** plainly rewrites the texts that the API has from RabbitMQ, with their Erlang terms. */
+export const plainly = (reason: string): string =>
+  plainRefusals.get(reason) ??
+  reason
+    .replace(/^Validation failed\s+/, "")
+    .replace(/^invalid_regexp: (\w+): (error parsing regexp: )?/, "The expression for $1 is invalid: ")
+    .replace(/\{value_negative,(.*?)\}/, "$1 is negative")
+    .replace(/<<("[^"]*")>>/g, "$1")
+    .replace(/^\[\{.*\}\](?= are not)/, (list) => list.match(/(?<=\{)"[^"]*"/g)?.join(", ") ?? list);
 
 async function reasonOf(answer: Response): Promise<string> {
   const text = await answer.text();
   try {
     const { reason } = JSON.parse(text);
-    // Texts copied from RabbitMQ print names as Erlang binaries.
-    if (typeof reason === "string" && reason !== "") return reason.trim().replace(/<<("[^"]*")>>/g, "$1");
+    if (typeof reason === "string" && reason !== "") return plainly(reason.trim());
   } catch {
     // The body is not JSON: a proxy's error page, for example.
   }
@@ -122,16 +135,20 @@ async function exchange<T>(
 ): Promise<Answer<T>> {
   const answer = await ask(method, path, body, signal, headers);
   const took = Number(/dur=([\d.]+)/.exec(answer.headers.get("Server-Timing") ?? "")?.[1] ?? 0);
+  const unreachable = answer.headers.get("X-Unreachable-Brokers");
+  if (answer.status === 404 && unreachable) {
+    throw new Failure(503, `There is no answer from ${unreachable}, and no other broker has this.`);
+  }
   if (answer.ok) {
     const text = await answer.text();
-    const missing = answer.headers.get("X-Missing-Brokers") ?? undefined;
+    const missing = [answer.headers.get("X-Missing-Brokers"), unreachable].filter(Boolean).join(", ");
     return { data: (text === "" ? undefined : parse(text)) as T, took, missing };
   }
   const reason = await reasonOf(answer);
   // A refusal and an ended session both give 401. The session has ended only if whoami fails too.
   const ended = answer.status === 401 && path !== "login" && (path === "whoami" || !(await isSignedIn()));
   if (ended) for (const f of signedOut) f();
-  throw new Failure(answer.status, ended ? "Your session has ended." : (plainRefusals.get(reason) ?? reason), ended);
+  throw new Failure(answer.status, ended ? "Your session has ended." : reason, ended);
 }
 
 /** call sends a request and returns the response's JSON. */

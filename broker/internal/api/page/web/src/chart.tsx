@@ -5,6 +5,7 @@ import { moment } from "./format";
 export interface Line {
   name: string;
   points: [time: number, value: number][]; // the oldest first
+  now?: number; // the present value, if the last point may be older
 }
 
 /** periods holds each period's time span and the interval between its points, in seconds. */
@@ -74,7 +75,8 @@ export function Chart({
     const distances = times.map((t) => Math.abs(t - pointed)); // The points may be unevenly spaced.
     setAt(distances.indexOf(Math.min(...distances)));
   };
-  const now = lines.map((l) => `${l.name} ${show(l.points.at(-1)?.[1] ?? 0)}`).join(", ");
+  const present = (l: Line) => l.now ?? l.points.at(-1)?.[1] ?? 0;
+  const now = lines.map((l) => `${l.name} ${show(present(l))}`).join(", ");
   return (
     <figure class="chart">
       <figcaption>
@@ -82,7 +84,7 @@ export function Chart({
         <span class="legend">
           {lines.map((l, i) => (
             <span key={l.name} class={`line${i}`}>
-              {l.name} <b>{show(l.points[shown]?.[1] ?? 0)}</b>
+              {l.name} <b>{show(at === undefined ? present(l) : (l.points[at]?.[1] ?? 0))}</b>
             </span>
           ))}
         </span>

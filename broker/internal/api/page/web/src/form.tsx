@@ -3,7 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useApp } from "./app";
-import { Button } from "./controls";
+import { Button, useTrimmed } from "./controls";
+import { refresh } from "./poll";
 import { useValidity } from "./validity";
 
 /** Dialog is open for as long as it is mounted. */
@@ -93,7 +94,10 @@ export function useAction(): { busy: boolean; failure: string; run: (f: () => Pr
   };
 }
 
-/** Form is a dialog's form. It ends with the error message and the buttons. */
+/**
+ * Form is a dialog's form. It ends with the error message and the buttons. After its action, all views are refreshed.
+ * If the form disappears before the user has dismissed its error, that becomes a notification.
+ */
 export function Form({
   submit,
   action,
@@ -113,18 +117,29 @@ export function Form({
 }) {
   const { busy, failure, run } = useAction();
   const { tell } = useApp();
+  const form = useRef<HTMLFormElement>(null);
   const there = useRef(true);
-  useEffect(
-    () => () => {
+  const unread = useRef("");
+  useEffect(() => {
+    const dialog = form.current?.closest("dialog");
+    return () => {
       there.current = false;
-    },
-    [],
-  );
+      if (unread.current && dialog?.open) tell(unread.current, true); // The user has not closed the dialog.
+    };
+  }, []);
+  const cancel = () => {
+    unread.current = "";
+    close();
+  };
   return (
     <form
+      ref={form}
       onSubmit={async (e) => {
         e.preventDefault();
+        unread.current = "";
         const failed = await run(action);
+        unread.current = failed;
+        refresh();
         if (failed && !there.current) tell(failed, true); // The dialog was closed meanwhile.
         if (failed) return;
         if (done) tell(done);
@@ -134,7 +149,7 @@ export function Form({
       {children}
       <Failed why={failure} />
       <footer>
-        <Button onClick={close}>Cancel</Button>
+        <Button onClick={cancel}>Cancel</Button>
         <button type="submit" class={danger ? "danger" : "main"} disabled={busy || disabled}>
           {submit}
         </button>
@@ -149,6 +164,8 @@ export function Field({
   hint,
   problem = "",
   set,
+  trims,
+  value,
   type = "text",
   ...input
 }: {
@@ -156,17 +173,20 @@ export function Field({
   hint?: string;
   problem?: string; // replaces the hint, and keeps the form from being sent
   list?: string;
+  trims?: boolean; // the value has no blanks around it
   set: (value: string) => void;
   value: string;
   type?: "text" | "password" | "datetime-local";
   required?: boolean;
   maxLength?: number;
+  pattern?: string;
   placeholder?: string;
   autocomplete?: string;
   inputMode?: "numeric";
   autoFocus?: boolean;
 }) {
   const id = useId();
+  const trimmed = useTrimmed(value, set);
   return (
     <div class="field">
       <label for={id}>{label}</label>
@@ -179,7 +199,8 @@ export function Field({
         aria-describedby={hint ? `${id}-hint` : undefined}
         {...input}
         type={type as "text"}
-        onInput={(e) => set(e.currentTarget.value)}
+        value={trims ? trimmed.typed : value}
+        onInput={(e) => (trims ? trimmed.type : set)(e.currentTarget.value)}
       />
       {hint && (
         <small id={`${id}-hint`} class={problem ? "failure" : "hint"}>
@@ -189,6 +210,11 @@ export function Field({
     </div>
   );
 }
+
+/** NameField asks for the name of a new object. */
+export const NameField = (props: { value: string; set: (name: string) => void }) => (
+  <Field label="Name" {...props} required pattern=".*\S.*" trims maxLength={255} />
+);
 
 export function Check({ label, value, set }: { label: string; value: boolean; set: (value: boolean) => void }) {
   return (

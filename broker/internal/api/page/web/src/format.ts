@@ -68,3 +68,7 @@ export const plural = (n: number, one: string, many = `${one}s`): string => `${c
 export const value = (v: unknown): string => (typeof v === "string" && v !== "" ? v : stringify(v));
 
 export const exchangeName = (name: string): string => (name === "" ? "(default)" : name);
+
+/** quoted names an object in a sentence, with its virtual host unless that is the default one. */
+export const quoted = ({ name, vhost }: { name: string; vhost: string }): string =>
+  vhost === "/" ? `“${name}”` : `“${name}” in “${vhost}”`;

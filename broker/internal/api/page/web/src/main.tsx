@@ -1,11 +1,11 @@
 import { options, render } from "preact";
-import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { ownPath, withoutView } from "./addresses";
-import { call, Failure, loadRights, onSignedOut, type Rights, signedIn } from "./api";
+import { call, Failure, loadRights, onSignedOut, type Rights } from "./api";
 import { type App, AppContext } from "./app";
 import { Button } from "./controls";
 import { Login, noteSignOut, restoreView, SignInAgain } from "./login";
-import { usePoll } from "./poll";
+import { refresh, usePoll } from "./poll";
 import { link, type Route, useRoute } from "./route";
 import { BrokerName, Silence, useSource } from "./source";
 import type { Broker, Cluster as ClusterInfo } from "./types";
@@ -147,6 +147,7 @@ function Header({ rights, route, signOut }: { rights: Rights; route: Route; sign
 
 interface Line {
   id: number;
+  user: string; // Only this user sees it.
   text: string;
   failed: boolean;
 }
@@ -163,7 +164,7 @@ function Root() {
     try {
       setRights(await loadRights());
       end(false);
-      dispatchEvent(new Event(signedIn));
+      refresh();
       fail("");
     } catch (e) {
       if (e instanceof Failure && e.status === 401) setRights((before) => before ?? null);
@@ -179,6 +180,16 @@ function Root() {
     const timer = setTimeout(load, 2000);
     return () => clearTimeout(timer);
   }, [failure, load]);
+  // Nothing of one user's stay is left for the next, not even the address.
+  const user = rights?.user.name;
+  const former = useRef(user);
+  useLayoutEffect(() => {
+    if (former.current !== undefined) {
+      setLines([]);
+      location.replace(link([]));
+    }
+    former.current = user;
+  }, [user]);
   const here = typed.path.join("/");
   const main = useRef<HTMLElement>(null);
   useEffect(() => {
@@ -200,7 +211,10 @@ function Root() {
             rights,
             tell: (text, failed = false) => {
               const id = ++last.current;
-              setLines((all) => [...all, { id, text, failed }].slice(-3));
+              setLines((all) => [
+                ...all.filter((line, i) => (line.failed ? line.text !== text : i >= all.length - 2)),
+                { id, user: rights.user.name, text, failed },
+              ]);
               if (!failed) setTimeout(() => setLines((all) => all.filter((line) => line.id !== id)), 6000);
             },
           }
@@ -220,8 +234,8 @@ function Root() {
       (e: Error) => app.tell(`Signing out did not finish: ${e.message}`, true),
     );
   return (
-    <AppContext.Provider value={app}>
-      {/* The view stays mounted, so typed input survives signing in again. */}
+    <AppContext.Provider key={user} value={app}>
+      {/* The view stays mounted, so typed input survives if the same user signs in again. */}
       {ended && <SignInAgain done={load} />}
       <Header rights={app.rights} route={route} signOut={signOut} />
       {app.rights.monitors && <Troubles />}
@@ -229,14 +243,16 @@ function Root() {
         <Shown route={route} />
       </main>
       <div class="lines" aria-live="polite">
-        {lines.map((line) => (
-          <p key={line.id} class={line.failed ? "failed" : undefined}>
-            {line.text}
-            <Button class="quiet" aria-label="Close" onClick={() => setLines((all) => all.filter((l) => l !== line))}>
-              ✕
-            </Button>
-          </p>
-        ))}
+        {lines
+          .filter((line) => line.user === user)
+          .map((line) => (
+            <p key={line.id} class={line.failed ? "failed" : undefined}>
+              {line.text}
+              <Button class="quiet" aria-label="Close" onClick={() => setLines((all) => all.filter((l) => l !== line))}>
+                ✕
+              </Button>
+            </p>
+          ))}
       </div>
     </AppContext.Provider>
   );

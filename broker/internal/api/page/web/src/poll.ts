@@ -1,11 +1,29 @@
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
-import { Failure, look, signedIn } from "./api";
+import { Failure, look } from "./api";
 
 /**
  * atMost is the fraction of the brokers' time that one polled request may use. The first view polls six.
  * Expensive requests are therefore polled less often.
  */
 const atMost = 1 / 800;
+
+const acted = "acted";
+
+/** refresh tells all views that the user has acted. An action that has failed may have changed something too. */
+export function refresh(): void {
+  dispatchEvent(new Event(acted));
+}
+
+/** useActions counts the user's actions. An answer that is not polled is outdated once the count has changed. */
+export function useActions(): number {
+  const [actions, set] = useState(0);
+  useEffect(() => {
+    const add = () => set((n) => n + 1);
+    addEventListener(acted, add);
+    return () => removeEventListener(acted, add);
+  }, []);
+  return actions;
+}
 
 export interface Poll<T> {
   data: T | undefined; // the last response; it may still be for the previous path
@@ -16,7 +34,7 @@ export interface Poll<T> {
   again: () => void; // polls immediately
 }
 
-/** usePoll fetches a path periodically while the page is visible. */
+/** usePoll fetches a path periodically while the page is visible, and after each of the user's actions. */
 export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
   const [state, set] = useState<{ data?: T; path?: string; at?: number; missing?: string; failure?: Failure }>({});
   const wake = useRef<() => void>(() => {});
@@ -56,13 +74,13 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
     };
     wake.current = ask;
     document.addEventListener("visibilitychange", ask);
-    addEventListener(signedIn, ask);
+    addEventListener(acted, ask);
     ask();
     return () => {
       ending.abort();
       clearTimeout(timer);
       document.removeEventListener("visibilitychange", ask);
-      removeEventListener(signedIn, ask);
+      removeEventListener(acted, ask);
     };
   }, [path, every]);
   const { data, path: of, at, missing, failure } = state;

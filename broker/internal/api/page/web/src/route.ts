@@ -14,7 +14,7 @@ export function parse(hash: string): Route {
   return { path: parts.map(decode), query: new URLSearchParams(query) };
 }
 
-function decode(part: string): string {
+export function decode(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {

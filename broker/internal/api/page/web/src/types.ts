@@ -421,6 +421,8 @@ export interface Cluster {
   promotions: Promotion[];
   moves_left: number;
   queues_moving: number;
+  queues_moved?: { time: string; vhost: string; queues: string; details: string }[];
+  upgrade?: { held: boolean; brokers?: string[]; features?: string[] };
   queues_to_spread?: number;
   spreading?: boolean;
   format_level: number;

@@ -45,6 +45,11 @@ export function Loaded<T>({
             This is from {clock(poll.at)}: {poll.failure.message}
           </p>
         )}
+        {poll.missing && (
+          <p class="notice" role="status">
+            This may be incomplete, because there is no answer from {poll.missing}.
+          </p>
+        )}
         {children(poll.data)}
       </>
     );

@@ -12,8 +12,13 @@ function visible(children: ComponentChildren): ComponentChildren {
   return text.replace(controls, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
+/** withBlanks marks the blanks of a name that a browser would hide. */
+export const withBlanks = (name: string): string => name.replace(/^\s+|\s+$|\s\s+/g, (run) => "␣".repeat(run.length));
+
 /** showControls escapes them in an element's text. A whole body stays as it is, because people copy it. */
 export function showControls({ type, props }: VNode): void {
   const showsText = type === Fragment || (typeof type === "string" && type !== "pre");
+  const isName = typeof type === "string" && /^(a|h1|th|option)$/.test(type); // if the text is all that it holds
+  if (isName && typeof props.children === "string") props.children = withBlanks(props.children);
   if (showsText && props.children) props.children = visible(props.children);
 }

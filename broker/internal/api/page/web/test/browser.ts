@@ -2,7 +2,7 @@
 import { appendFileSync, existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { type Browser, chromium, type Page } from "playwright-core";
+import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 
 const address = new URL(process.env.HTTP_URL ?? "http://127.0.0.1:15672");
 export const url = address.origin;
@@ -82,7 +82,7 @@ export async function count(queue: string): Promise<number> {
   return q.messages;
 }
 
-export async function signIn(page: Page, user = "guest", password = "guest"): Promise<void> {
+export async function signIn(page: Page | Locator, user = "guest", password = "guest"): Promise<void> {
   await page.getByLabel("User").fill(user);
   await page.getByLabel("Password").fill(password);
   await page.getByRole("button", { name: "Sign in" }).click();

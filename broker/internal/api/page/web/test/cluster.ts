@@ -38,6 +38,8 @@ function serve(flags: Record<string, string | undefined>) {
     amqp: flags.amqp ?? "",
     ready,
     kill: () => running.child.kill("SIGKILL") && running.ended,
+    freeze: () => running.child.kill("SIGSTOP"),
+    thaw: () => running.child.kill("SIGCONT"),
     restart: () => {
       running = start();
       return ready();
@@ -46,7 +48,7 @@ function serve(flags: Record<string, string | undefined>) {
 }
 
 /** cluster starts three brokers, which end with the test. */
-export async function cluster(t: TestContext) {
+export async function cluster(t: TestContext, more: Record<string, string> = {}) {
   const addresses = await freeAddresses(9);
   const members = [0, 1, 2].map((i) => `b${i + 1}=${addresses[i]}`).join(",");
   const dir = await mkdtemp(join(tmpdir(), "mirrormq-page-"));
@@ -59,7 +61,7 @@ export async function cluster(t: TestContext) {
       amqp: addresses[3 + i],
       http: addresses[6 + i],
     };
-    return serve(flags);
+    return serve({ ...flags, ...more });
   });
   t.after(async () => {
     await Promise.all(brokers.map((b) => b.kill()));

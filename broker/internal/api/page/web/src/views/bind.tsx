@@ -4,7 +4,7 @@ import { useApp } from "../app";
 import { Button } from "../controls";
 import { Choice, Dialog, Failed, Field, Form, useAction } from "../form";
 import { plural } from "../format";
-import { usePoll } from "../poll";
+import { useActions, usePoll } from "../poll";
 import { link } from "../route";
 import type { Setting } from "../settings/catalogue";
 import type { Entry } from "../settings/entry";
@@ -18,15 +18,17 @@ import { conditionOf, routesAs, Unbind } from "./picture";
 export function WhereTo({ exchange: x }: { exchange: ExchangeInfo }) {
   const [key, setKey] = useState("");
   const headers = useDraft([]);
-  // A result is shown only while the form holds the input that it was found for.
-  const [result, set] = useState<{ key: string; entries: Entry[]; queues: string[] }>();
-  const found = result?.key === key && result.entries === headers.entries ? result : undefined;
+  // A result is shown only while the form holds the input that it was found for, and until the next action.
+  const actions = useActions();
+  const [result, set] = useState<{ key: string; entries: Entry[]; actions: number; queues: string[] }>();
+  const isCurrent = result?.key === key && result.entries === headers.entries && result.actions === actions;
+  const found = isCurrent ? result : undefined;
   const { failure, run } = useAction();
   const byHeaders = routesAs(x) === "headers";
   const find = async () => {
     const request = { routing_key: key, headers: headers.table() };
     const { queues } = await call<{ queues: string[] }>("POST", at`exchanges/${x.vhost}/${x.name}/route`, request);
-    set({ key, entries: headers.entries, queues });
+    set({ key, entries: headers.entries, actions, queues });
   };
   return (
     <form

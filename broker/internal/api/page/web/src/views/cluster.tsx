@@ -133,6 +133,17 @@ export function placement(c: ClusterInfo): string {
   return `Queues cost less in the group of their vhost. To move ${queues} there, run: mirrormq move queues`;
 }
 
+/** formatLevel returns a notice if the format level is held or can't rise, else "". */
+export function formatLevel({ upgrade: u, format_level: level }: ClusterInfo): string {
+  const purpose = u?.features ? "so that you can go back" : "for the next upgrade";
+  const sentences = [
+    u?.held && `The format level is held at ${level}, ${purpose}. To end that, run: mirrormq upgrade finish.`,
+    u?.brokers && `The format level can't rise until this release runs on ${u.brokers.join(", ")}.`,
+    u?.features && `These wait for the next level: ${u.features.join("; ")}.`,
+  ];
+  return sentences.filter(Boolean).join(" ");
+}
+
 /** Cluster shows all brokers, or the one with the given name. */
 export function Cluster({ name }: { name?: string }) {
   const { rights } = useApp();
@@ -167,16 +178,11 @@ export function Cluster({ name }: { name?: string }) {
               {c.queues_moving > 0 && `${plural(c.queues_moving, "queue")} on the way to another group.`}
             </p>
           )}
-          {placement(c) && (
-            <p class="notice" role="status">
-              {placement(c)}
+          {[placement(c), upgrade(nodes.data ?? []), formatLevel(c)].filter(Boolean).map((text) => (
+            <p key={text} class="notice" role="status">
+              {text}
             </p>
-          )}
-          {upgrade(nodes.data ?? []) && (
-            <p class="notice" role="status">
-              {upgrade(nodes.data ?? [])}
-            </p>
-          )}
+          ))}
           <Standbys of={c} />
           {one?.running && <BrokerCharts at={nodes.at} node={nodeOf(one)} />}
           <div class="brokers">
@@ -212,11 +218,22 @@ export function Cluster({ name }: { name?: string }) {
               transfer={rights.administrates && c.brokers.length > 1 ? transfer : undefined}
             />
           </Section>
+          {c.queues_moved && !one && (
+            <Section title="Queues that the cluster has moved">
+              {c.queues_moved.map((m) => (
+                <p key={m.time + m.vhost}>
+                  {moment(m.time)}: <b>{m.queues}</b> in {m.vhost}, {m.details}.
+                </p>
+              ))}
+            </Section>
+          )}
           <Section title="Changes of leaders">
             <Promotions list={c.promotions.filter((p) => !one || [p.from, p.to].includes(one.name))} />
           </Section>
           {change && <Change {...change} close={() => open(undefined)} done={cluster.again} />}
-          {transferring && <Transfer group={transferring} close={() => transfer(undefined)} done={cluster.again} />}
+          {transferring && (
+            <Transfer group={transferring} brokers={c.brokers} close={() => transfer(undefined)} done={cluster.again} />
+          )}
         </>
       )}
     </Loaded>
@@ -388,14 +405,20 @@ const reasons: Record<string, string> = {
   ordered: "transferred by an operator or a drain",
   unstuck: "a broker could not reach the previous leader",
   sick: "the previous leader was sick",
+  raft: "not known",
 };
 
 const promotionColumns: Column<Promotion>[] = [
-  { title: "When", cell: (p) => moment(p.when) },
+  { title: "When", cell: (p) => <time dateTime={p.when}>{moment(p.when)}</time> },
   { title: "Group", cell: (p) => groupName(p.group) },
   { title: "Leader", cell: (p) => (p.from ? `${p.from} → ${p.to}` : p.to) },
   { title: "Why", cell: (p) => reasons[p.reason] ?? p.reason },
-  { title: "Without a leader", number: true, wide: true, cell: (p) => duration(p.leaderless_ms) },
+  {
+    title: "Without a leader",
+    number: true,
+    wide: true,
+    cell: (p) => (p.reason === "raft" ? "–" : duration(p.leaderless_ms)),
+  },
   {
     title: "Positions compared",
     wide: true,
@@ -468,9 +491,27 @@ function Change({
   );
 }
 
-function Transfer({ group: g, close, done }: { group: Group; close: () => void; done: () => void }) {
-  const others = g.members.filter((name) => name !== g.leader);
-  const [to, setTo] = useState(others[0] ?? "");
+function Transfer({
+  group: g,
+  brokers,
+  close,
+  done,
+}: {
+  group: Group;
+  brokers: Broker[];
+  close: () => void;
+  done: () => void;
+}) {
+  const others = g.members.filter((name) => name !== g.leader && named(brokers, name)?.running);
+  const [chosen, setTo] = useState("");
+  const to = others.includes(chosen) ? chosen : others[0];
+  if (!to) {
+    return (
+      <Dialog title="Another leader" close={close}>
+        <p>No other broker of this group can be reached.</p>
+      </Dialog>
+    );
+  }
   return (
     <Dialog title="Another leader" close={close}>
       <Form

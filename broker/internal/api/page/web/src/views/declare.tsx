@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
-import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
+import { Check, Choice, Dialog, Form, NameField, useVhost } from "../form";
+import { quoted } from "../format";
 import { usePoll } from "../poll";
 import { argumentsOf, useCatalogue } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
@@ -10,9 +11,19 @@ import type { Vhost } from "../types";
 const usualForQueues = ["x-message-ttl", "x-dead-letter-exchange", "x-max-length"];
 const usualForStreams = ["x-max-age", "x-max-length-bytes", "x-stream-max-segment-size-bytes"];
 
-export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () => void; done: () => void }) {
+export function NewQueue({
+  vhosts,
+  chosen,
+  close,
+  done,
+}: {
+  vhosts: string[];
+  chosen?: string;
+  close: () => void;
+  done: () => void;
+}) {
   const [name, setName] = useState("");
-  const [vhost, setVhost] = useVhost(vhosts);
+  const [vhost, setVhost] = useVhost(vhosts, chosen);
   const [type, setType] = useState("");
   const [durable, setDurable] = useState(true);
   const [autoDelete, setAutoDelete] = useState(false);
@@ -33,9 +44,9 @@ export function NewQueue({ vhosts, close, done }: { vhosts: string[]; close: () 
   };
   return (
     <Dialog title="New queue" close={close}>
-      <Form submit="Create the queue" action={make} close={close} done={`Created queue “${name}”.`}>
+      <Form submit="Create the queue" action={make} close={close} done={`Created queue ${quoted({ name, vhost })}.`}>
         <div class="pair">
-          <Field label="Name" value={name} set={setName} required maxLength={255} />
+          <NameField value={name} set={setName} />
           <Choice
             label="Type"
             value={type}
@@ -96,9 +107,14 @@ export function NewExchange({ close, done }: { close: () => void; done: () => vo
   };
   return (
     <Dialog title="New exchange" close={close}>
-      <Form submit="Create the exchange" close={close} done={`Created exchange “${name}”.`} action={make}>
+      <Form
+        submit="Create the exchange"
+        close={close}
+        done={`Created exchange ${quoted({ name, vhost })}.`}
+        action={make}
+      >
         <div class="pair">
-          <Field label="Name" value={name} set={setName} required maxLength={255} />
+          <NameField value={name} set={setName} />
           <Choice label="Type" value={type} set={setType} options={Object.keys(exchangeTypes).map((t) => [t, t])} />
         </div>
         {vhosts.length > 1 && (

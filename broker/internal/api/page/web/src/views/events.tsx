@@ -5,6 +5,7 @@ import { usePoll } from "../poll";
 import { amend, type Route } from "../route";
 import { type Column, Table } from "../table";
 import { Badge, Empty, Loaded } from "../ui";
+import { withBlanks } from "../visible";
 
 interface Change {
   id: number;
@@ -33,6 +34,16 @@ const reasons: Record<string, string> = {
   broker: "the broker",
 };
 
+/** nameOf returns an event's subject. That of a change of the cluster is the request, as JSON. */
+const nameOf = ({ kind, name }: Change): string =>
+  /^(cluster|broker)\./.test(kind) && name.startsWith("{")
+    ? name.replace(/":|,/g, "$& ").replace(/[{}[\]"]/g, "")
+    : withBlanks(name);
+
+/** detailsOf turns the pairs key=value into a list. */
+const detailsOf = (e: Change): string =>
+  e.details.replace(/=("(?:[^"\\]|\\.)*"|\S*)( ?)/g, (_, value, more) => `: ${value}${more && ", "}`);
+
 const noted = (text: string, note: string) => (
   <span class="name">
     <span>{text}</span>
@@ -50,7 +61,7 @@ const columns: Column<Change>[] = [
     ),
   },
   { title: "What", cell: (e) => <Badge tone={/deleted|purged/.test(e.kind) ? "warn" : "plain"}>{e.kind}</Badge> },
-  { title: "Name", long: true, cell: (e) => noted(e.name, e.details) },
+  { title: "Name", long: true, cell: (e) => noted(nameOf(e), detailsOf(e)) },
   { title: "Virtual host", medium: true, cell: (e) => e.vhost },
   { title: "By", long: true, cell: (e) => noted(e.user || (reasons[e.via] ?? "another user"), e.address) },
   { title: "Through", long: true, medium: true, cell: (e) => noted(e.via, e.node) },
@@ -59,7 +70,9 @@ const columns: Column<Change>[] = [
 export function Events({ route: { query } }: { route: Route }) {
   const search = query.get("search") ?? "";
   const before = query.get("before") ?? "";
-  const wanted = `events?${new URLSearchParams({ search, before, limit: "50" })}`;
+  const vhost = query.get("vhost") ?? "";
+  const name = query.get("name") ?? "";
+  const wanted = `events?${new URLSearchParams({ search, vhost, name, before, limit: "50" })}`;
   const changes = usePoll<Changes>(wanted, 2000);
   return (
     <>
@@ -71,6 +84,11 @@ export function Events({ route: { query } }: { route: Route }) {
           value={search}
           set={(text) => amend({ search: text, before: "" })}
         />
+        {vhost && (
+          <Button title="Remove this filter" onClick={() => amend({ vhost: "", name: "", before: "" }, true)}>
+            Only {name && `“${name}” `}in “{vhost}” ✕
+          </Button>
+        )}
         <span class="muted">Who changed what. {!before && "New events appear by themselves."}</span>
       </div>
       <Loaded poll={changes}>
@@ -87,7 +105,15 @@ export function Events({ route: { query } }: { route: Route }) {
                 />
               </div>
             ) : (
-              <Empty title={search ? "No event has all these words." : "Nothing has changed yet."} />
+              <Empty
+                title={
+                  search
+                    ? "No event has all these words."
+                    : vhost
+                      ? "There is no such event."
+                      : "Nothing has changed yet."
+                }
+              />
             )}
             <div class="bar">
               {missed > 0 && (

@@ -4,13 +4,14 @@ import { useApp } from "../app";
 import { LiveCharts } from "../chart";
 import { Confirm } from "../consent";
 import { Button } from "../controls";
-import { exchangeName, plural, rate } from "../format";
+import { exchangeName, plural, quoted, rate } from "../format";
 import { usePoll } from "../poll";
 import { link, type Route } from "../route";
 import { Described } from "../settings/described";
 import type { Column } from "../table";
 import type { Binding, Exchange as ExchangeInfo } from "../types";
 import { Badge, Crumb, Empty, List, Loaded, Section } from "../ui";
+import { withBlanks } from "../visible";
 import { Bind, WhereTo } from "./bind";
 import { NewExchange } from "./declare";
 import { NameFilter, Paged, usePages } from "./paged";
@@ -118,7 +119,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
             <>
               <div class="bar">
                 <h1>
-                  {exchangeName(x.name)} {x.vhost !== "/" && <small class="muted">in {x.vhost}</small>}
+                  {withBlanks(exchangeName(x.name))} {x.vhost !== "/" && <small class="muted">in {x.vhost}</small>}
                 </h1>
                 <Badge>{x.type}</Badge>
                 {x.internal && <Badge>internal</Badge>}
@@ -185,7 +186,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
               {dialog === "bind" && <Bind exchange={x} close={() => open(undefined)} done={again} />}
               {dialog === "delete" && (
                 <Confirm
-                  title={`Delete exchange “${x.name}”?`}
+                  title={`Delete exchange ${quoted(x)}?`}
                   changes={[["DELETE", at`exchanges/${vhost}/${x.name}`]]}
                   submit="Delete the exchange"
                   close={() => open(undefined)}

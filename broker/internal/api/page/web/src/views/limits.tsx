@@ -1,8 +1,11 @@
 import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { call } from "../api";
 import { count } from "../format";
 import type { Setting } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
+import type { Table } from "../types";
+import { merged } from "../update";
 
 export const limitsText = (limits: Record<string, number>): ComponentChildren =>
   Object.keys(limits).length === 0 ? (
@@ -14,7 +17,8 @@ export const limitsText = (limits: Record<string, number>): ComponentChildren =>
   );
 
 /** useLimits returns the fields for the limits of a user or a virtual host, and a function that saves the changes. */
-export function useLimits(of: "user" | "vhost", limits: Record<string, number> = {}) {
+export function useLimits(of: "user" | "vhost", given: Record<string, number> = {}) {
+  const [limits] = useState(given); // The user's changes are relative to what the form has shown.
   const known = ["connections", of === "user" ? "channels" : "queues"].map(
     (things): Setting => ({
       name: `max-${things}`,
@@ -26,11 +30,12 @@ export function useLimits(of: "user" | "vhost", limits: Record<string, number> =
   );
   const draft = useDraft(known, limits);
   const save = async (owner: string) => {
-    const table = draft.table();
-    for (const { name } of draft.entries.filter((e) => !e.stored)) {
-      const path = `${of}-limits/${encodeURIComponent(owner)}/${name}`;
-      if (name in table) await call("PUT", path, { value: table[name] });
-      else if (name in limits) await call("DELETE", path);
+    const path = `${of}-limits/${encodeURIComponent(owner)}`;
+    const [{ value: now = {} } = {}] = await call<{ value?: Table }[]>("GET", path);
+    const wanted = merged(limits, now, draft.table()) as Table;
+    for (const { name } of known.filter((s) => wanted[s.name] !== now[s.name])) {
+      if (wanted[name] === undefined) await call("DELETE", `${path}/${name}`);
+      else await call("PUT", `${path}/${name}`, { value: wanted[name] });
     }
   };
   return { fields: <Settings title="Limits" draft={draft} pinned={known.map((s) => s.name)} />, save };

@@ -1,10 +1,11 @@
 // The form for shovels and federation upstreams, which are both parameters.
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
-import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
+import { Check, Choice, Dialog, Field, Form, NameField, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Table, Vhost } from "../types";
 import { Loaded } from "../ui";
+import { update } from "../update";
 
 export type Parameter = { vhost: string; name: string; value: Table };
 
@@ -113,10 +114,12 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
   const [typed, type] = useState<Record<string, string>>({});
   const path = at`parameters/${edited.component}/${vhost}/${name}`;
   const stored = usePoll<Parameter>(edited.name ? path : undefined, 60_000);
-  if (edited.name && !stored.data && !stored.failure) return null;
+  const first = useRef<Parameter | undefined>(undefined); // The user's changes are relative to what the form has shown.
+  first.current ??= stored.data;
+  if (edited.name && !first.current && !stored.failure) return null;
   const what = edited.component === "shovel" ? "shovel" : "upstream";
   const keys = rows[edited.component];
-  const old = stored.data?.value ?? {};
+  const old = first.current?.value ?? {};
   const shown = (k: Key) => (isURI(k) ? hideSecrets(old[k.key]) : `${old[k.key] ?? old[k.older ?? k.key] ?? ""}`);
   const textOf = (k: Key) => typed[k.key] ?? shown(k);
   const applies = (k: Key) => fits(k, { ...old, ...typed });
@@ -127,7 +130,9 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
     const changes = Object.fromEntries(changed.map((k) => [k.key, parsed(k, typed[k.key] ?? "", vhost)]));
     for (const k of changed) if (k.older) changes[k.older] = undefined;
     for (const k of keys.flat()) if (!applies(k)) changes[k.key] = undefined;
-    await call("PUT", `${path}?keep_secrets=true`, { value: { ...old, ...changes } });
+    const mine = { value: { ...old, ...changes } };
+    if (first.current) await update({ path: `${path}?keep_secrets=true`, was: first.current, mine });
+    else await call("PUT", path, mine);
     done();
   };
   const field = (k: Key) => {
@@ -136,7 +141,7 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
     if (k.kind === "flag") return <Check label={k.label} value={text === "true"} set={(on) => set(`${on}`)} />;
     if (k.kind === "protocol")
       return <Choice label={k.label} value={text || "amqp091"} options={protocols} set={set} />;
-    return <Field key={k.key} label={k.label} hint={k.hint} value={text} set={set} />;
+    return <Field key={k.key} label={k.label} hint={k.hint} value={text} set={set} trims />;
   };
   const form = (
     <Form
@@ -147,7 +152,7 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
     >
       {!edited.name && (
         <div class="pair">
-          <Field label="Name" value={name} set={setName} required />
+          <NameField value={name} set={setName} />
           <Choice label="Virtual host" value={vhost} options={vhosts.map((v) => [v, v])} set={choose} />
         </div>
       )}
@@ -162,7 +167,7 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
   );
   return (
     <Dialog title={edited.name ? `Change ${what} “${name}”` : `New ${what}`} close={close}>
-      {edited.name ? <Loaded poll={stored}>{() => form}</Loaded> : form}
+      {edited.name && !first.current ? <Loaded poll={stored}>{() => null}</Loaded> : form}
     </Dialog>
   );
 }

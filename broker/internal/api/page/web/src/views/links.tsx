@@ -3,9 +3,9 @@ import { at, call } from "../api";
 import { useApp } from "../app";
 import { Button } from "../controls";
 import { Check } from "../form";
-import { count, exchangeName, moment, plural, rate } from "../format";
+import { count, exchangeName, moment, plural, quoted, rate } from "../format";
 import { usePoll } from "../poll";
-import { amend, link, type Route } from "../route";
+import { amend, decode, link, type Route } from "../route";
 import { type Column, Pager, Table } from "../table";
 import type { Link, LinkEnd, Move } from "../types";
 import { Badge, Crumb, Empty, Loaded } from "../ui";
@@ -25,17 +25,23 @@ const keyOf = (l: Link): string => JSON.stringify([l.vhost, l.kind, l.name, l.up
 
 const titleOf = (l: Link): string => (l.upstream ? `${l.name} from ${l.upstream}` : l.name);
 
+/** localVhost returns the virtual host of an end in this cluster. A shovel's URI without one names "/". */
+function localVhost(l: Link, { uri }: LinkEnd): string | undefined {
+  if (!uri) return l.vhost;
+  const local = /^amqps?:\/\/(?:\/(.*))?$/.exec(uri);
+  return local ? decode(local[1] ?? "") || (l.kind === "shovel" ? "/" : l.vhost) : undefined;
+}
+
 /** endText describes one end of a link. The fallback stands for an end that names no queue and no exchange. */
-function endText(end: LinkEnd, vhost: string, fallback: string): string {
+function endText(l: Link, end: LinkEnd, fallback: string): string {
   let what = fallback;
   if (end.address) what = `address ${end.address}`;
   else if (end.exchange !== undefined) what = `exchange ${exchangeName(end.exchange)}`;
   else if (end.queue) what = `queue ${end.queue}`;
   const key = end.routing_key ? ` with key ${end.routing_key}` : "";
-  // A URI without a host stands for this cluster. It matters only if it names another virtual host.
-  const local = /^amqps?:\/\/(?:\/(.*))?$/.exec(end.uri ?? "amqp://");
-  const here = local && (local[1] === undefined || local[1] === encodeURIComponent(vhost));
-  return `${what}${key}${here ? "" : ` at ${end.uri}`}`;
+  const vhost = localVhost(l, end);
+  if (vhost === undefined) return `${what}${key} at ${end.uri}`;
+  return vhost === (l.vhost || "/") || !vhost ? what + key : `${what}${key} in the virtual host ${vhost}`;
 }
 
 const Name = ({ of: l }: { of: Link }) => (
@@ -97,7 +103,7 @@ function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () =
           edit={() => edit({ component: "shovel", vhost: l.vhost, name: l.name })}
           remove={() =>
             remove({
-              title: `Delete shovel “${l.name}”?`,
+              title: `Delete shovel ${quoted(l)}?`,
               text: "The shovel stops. Messages that it has not passed on stay in the source queue.",
               path: at`parameters/shovel/${l.vhost}/${l.name}`,
             })
@@ -116,11 +122,11 @@ const columns: Column<Link>[] = [
         <Name of={l} />
         <span>
           <span class="muted">from</span>{" "}
-          {endText(l.source, l.vhost, l.kind === "migration" ? "the old broker" : "its source")}
+          {endText(l, l.source, l.kind === "migration" ? "the old broker" : "its source")}
         </span>
         <span>
           <span class="muted">to</span>{" "}
-          {endText(l.destination, l.vhost, destinations[l.kind] ?? "each message's own exchange")}
+          {endText(l, l.destination, destinations[l.kind] ?? "each message's own exchange")}
         </span>
       </span>
     ),
@@ -145,7 +151,7 @@ const upstreamColumns = ({ edit, remove }: Dialogs): Column<Parameter>[] => [
         edit={() => edit({ component: "federation-upstream", vhost, name })}
         remove={() =>
           remove({
-            title: `Delete upstream “${name}”?`,
+            title: `Delete upstream ${quoted({ name, vhost })}?`,
             text: "Its links stop. Messages that wait for a federated exchange stay at the upstream.",
             path: at`parameters/federation-upstream/${vhost}/${name}`,
           })
@@ -246,15 +252,9 @@ export const useLinksDown = (): Link[] => usePoll<Link[]>("links", 10_000).data?
 
 /** useFailingShovels returns the shovels that take messages from a queue of this cluster, and are down or wait. */
 export function useFailingShovels(vhost: string, queue: string): Link[] {
-  const readsQueue = ({ uri = "", queue: source }: LinkEnd) => {
-    const local = /^amqps?:\/\/(?:\/(.*))?$/.exec(uri);
-    // Unlike decodeURIComponent, unescape accepts any bytes.
-    return source === queue && local && unescape(local[1] || "/") === unescape(encodeURIComponent(vhost));
-  };
+  const readsQueue = (l: Link) => l.source.queue === queue && localVhost(l, l.source) === vhost;
   const all = usePoll<Link[]>("links", 10_000).data ?? [];
-  return all.filter(
-    (l) => l.kind === "shovel" && (isDown(l) || (l.state === "running" && l.reason)) && readsQueue(l.source),
-  );
+  return all.filter((l) => l.kind === "shovel" && (isDown(l) || (l.state === "running" && l.reason)) && readsQueue(l));
 }
 
 /** FailingShovel is a row of a queue's "Needs attention". */

@@ -5,6 +5,7 @@ import { Button, Search } from "../controls";
 import { Dialog, Failed, Form, useAction } from "../form";
 import { age, count, exchangeName, moment, plural, size, until } from "../format";
 import { indent } from "../json";
+import { refresh, useActions } from "../poll";
 import type { Browsed, Message, Queue, Table } from "../types";
 import { Arguments, Badge, Empty, List, Section } from "../ui";
 import { MoveDialog } from "./move";
@@ -17,6 +18,23 @@ interface MessagesProps {
   retry: boolean;
   /** delayed shows the messages that wait for their time or for a retry, instead of the others. */
   delayed?: boolean;
+}
+
+/** searchRounds bounds the requests of one search, because the queue's leader reads each message. */
+const searchRounds = 10;
+
+/** browse returns the next messages. The broker reads only a part of a queue at once, so a search may have to go on. */
+async function browse(path: string, query: URLSearchParams): Promise<Browsed> {
+  let looked = 0;
+  let tag: string | undefined;
+  for (let round = 1; ; round++) {
+    const page = await call<Browsed>("GET", `${path}?${query}`);
+    looked += page.looked_at;
+    if (round === 1) tag = page.queue_tag;
+    const ends = page.messages.length > 0 || round === searchRounds;
+    if (ends || !page.next) return { ...page, looked_at: looked, queue_tag: tag };
+    query.set("after", page.next);
+  }
 }
 
 /** Messages shows a queue's messages without consuming them. If eager, it loads them at once and opens the first. */
@@ -32,7 +50,9 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
     next: string | null;
     match: string;
     tag?: string;
+    actions: number; // at the time of the first request
   }>();
+  const actions = useActions();
   const [selected, select] = useState<Set<string>>(new Set());
   const [moving, move] = useState(retry && !stream && rights.may("write", queue.vhost, "amq.default"));
   const [deleting, remove] = useState(false);
@@ -40,23 +60,28 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
   const { busy, failure, run } = useAction();
   const path = at`queues/${queue.vhost}/${queue.name}/${delayed ? "delayed" : "messages"}`;
 
-  const load = (anew: boolean) =>
+  const load = (anew: boolean, text = found?.match ?? match) =>
     run(async () => {
       const before = anew ? undefined : found;
-      const text = before?.match ?? match;
       const query = new URLSearchParams({ count: "50", truncate: "20000", match: text, after: before?.next ?? "" });
       if (!before && offset) query.set("offset", offset);
       if (!before && since) query.set("since", String(Math.max(new Date(since).getTime(), 0)));
-      const page = await call<Browsed>("GET", `${path}?${query}`);
+      const page = await browse(path, query);
       set({
         messages: [...(before?.messages ?? []), ...page.messages],
         looked: (before?.looked ?? 0) + page.looked_at,
         next: page.next,
         match: text,
         tag: before ? before.tag : page.queue_tag, // Ids from before a change of the tag must stay refused.
+        actions: before?.actions ?? actions,
       });
       if (anew) select(new Set());
     });
+  // Loading clears the selection, so it waits while a dialog is about to act on that.
+  const isOutdated = !!found && found.actions !== actions && !moving && !deleting && !ending;
+  useEffect(() => {
+    if (isOutdated) load(true);
+  }, [isOutdated, actions]);
   const form = useRef<HTMLFormElement>(null);
   useEffect(() => {
     if (eager) form.current?.requestSubmit();
@@ -76,7 +101,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           class="bar"
           onSubmit={(e) => {
             e.preventDefault();
-            load(true);
+            load(true, match);
           }}
         >
           <Search
@@ -171,14 +196,16 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
             <Empty
               title={
                 found.match
-                  ? `None of ${plural(found.looked, "message")} has “${found.match}”.`
+                  ? `None of ${found.next ? "the first " : ""}${plural(found.looked, "message")} has “${found.match}”.`
                   : delayed
                     ? "No message is delayed."
                     : queue.messages_delayed > 0
                       ? "No message is due yet."
                       : stream && queue.messages > 0
                         ? "The stream has no message from there on."
-                        : "This queue is empty."
+                        : queue.messages > 0
+                          ? "The queue was empty when you looked. Look again."
+                          : "This queue is empty."
               }
             />
           )}
@@ -195,27 +222,8 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           </div>
         </>
       )}
-      {ending && (
-        <EndDelays
-          verb={ending}
-          path={path}
-          ids={[...selected]}
-          match={match}
-          close={() => {
-            end(undefined);
-            if (found) load(true);
-          }}
-        />
-      )}
-      {deleting && (
-        <DeleteMessages
-          path={path}
-          ids={[...selected]}
-          tag={found?.tag}
-          close={() => remove(false)}
-          done={() => load(true)}
-        />
-      )}
+      {ending && <EndDelays verb={ending} path={path} ids={[...selected]} match={match} close={() => end(undefined)} />}
+      {deleting && <DeleteMessages path={path} ids={[...selected]} tag={found?.tag} close={() => remove(false)} />}
       {moving && (
         <MoveDialog
           queue={queue}
@@ -227,7 +235,7 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           close={() => {
             move(false);
             moved();
-            if (found) load(true);
+            refresh();
           }}
         />
       )}
@@ -235,14 +243,13 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
   );
 }
 
-function DeleteMessages(props: { path: string; ids: string[]; tag?: string; close: () => void; done: () => void }) {
-  const { path, ids, tag, close, done } = props;
+function DeleteMessages(props: { path: string; ids: string[]; tag?: string; close: () => void }) {
+  const { path, ids, tag, close } = props;
   const { tell } = useApp();
   const action = async () => {
     const { messages: n } = await call<{ messages: number }>("POST", `${path}/delete`, { ids, queue_tag: tag });
     const rest = n < ids.length ? ` of ${count(ids.length)}. The rest is with consumers, or has left the queue` : "";
     tell(`Deleted ${plural(n, "message")}${rest}.`, !!rest);
-    done();
   };
   return (
     <Dialog title={`Delete ${plural(ids.length, "message")}?`} close={close}>

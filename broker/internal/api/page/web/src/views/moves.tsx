@@ -2,7 +2,7 @@ import { at, call } from "../api";
 import { useApp } from "../app";
 import { Button } from "../controls";
 import { moment, plural } from "../format";
-import type { Poll } from "../poll";
+import { type Poll, refresh } from "../poll";
 import { link } from "../route";
 import { type Column, Table } from "../table";
 import type { Move } from "../types";
@@ -38,7 +38,8 @@ export function Request({
         () => tell(said),
         (e: Error) => tell(`${label}: ${e.message}`, true),
       )
-      .finally(done);
+      .finally(done)
+      .finally(refresh);
   return (
     <Button class="link" aria-label={label} onClick={click}>
       {text}

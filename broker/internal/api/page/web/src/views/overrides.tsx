@@ -12,6 +12,7 @@ import { valueText } from "../settings/described";
 import { Settings, useDraft } from "../settings/settings";
 import type { Queue, Table } from "../types";
 import { List, Section } from "../ui";
+import { merged } from "../update";
 
 interface Props {
   queue: Queue;
@@ -79,9 +80,11 @@ function EditOverrides({ queue, known, close, changed }: Props & { known: Settin
     ({ name }) => q.settings_in_force?.[name] && name !== "ack-quorum" && !hasValue(name),
   );
   const save = async () => {
-    const change = changeOf(before, { ...Object.fromEntries(off.map((key) => [key, false])), ...draft.table() });
+    const after = { ...Object.fromEntries(off.map((key) => [key, false])), ...draft.table() };
+    const change = changeOf(before, after);
     if (Object.keys(change).length === 0) throw new Error("You have changed nothing.");
     await consent("PATCH", `${pathOf(q)}/overrides`, change);
+    merged(before, (await call<Queue>("GET", pathOf(q))).overrides ?? {}, after); // It throws on a conflict.
     await call("PATCH", `${pathOf(q)}/overrides`, change);
     changed();
   };

@@ -1,4 +1,5 @@
 import type { ComponentChildren } from "preact";
+import { useEffect } from "preact/hooks";
 import type { Failure } from "../api";
 import { Search } from "../controls";
 import { count, plural } from "../format";
@@ -14,6 +15,14 @@ export interface Pages<T> extends Poll<Page<T>> {
   reverse: boolean;
 }
 
+/** useLastPage goes to a list's last page if the list has shrunk, and lost the page that was shown. */
+export function useLastPage({ failure }: Poll<unknown>, go = (page: number) => amend({ page: String(page) })): void {
+  useEffect(() => {
+    const [, last] = /^page out of range\D*(\d+)/.exec(failure?.message ?? "") ?? [];
+    if (last) go(+last);
+  }, [failure]);
+}
+
 /** usePages polls one page of a list. The route gives the page number, the sort order and the name filter. */
 export function usePages<T>(list: string, query: URLSearchParams, more: Record<string, string> = {}): Pages<T> {
   const sort = query.get("sort") ?? more.sort ?? "";
@@ -27,7 +36,9 @@ export function usePages<T>(list: string, query: URLSearchParams, more: Record<s
     sort,
     sort_reverse: String(reverse),
   })}`;
-  return { ...usePoll<Page<T>>(wanted), wanted, sort, reverse };
+  const poll = usePoll<Page<T>>(wanted);
+  useLastPage(poll);
+  return { ...poll, wanted, sort, reverse };
 }
 
 /** NameFilter filters a list by a part of the name, or by a regular expression. The broker does the filtering. */

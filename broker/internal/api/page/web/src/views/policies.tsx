@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { at } from "../api";
 import { useApp } from "../app";
-import { count } from "../format";
+import { count, quoted } from "../format";
 import { usePoll } from "../poll";
 import { link } from "../route";
 import { Described } from "../settings/described";
@@ -45,7 +45,7 @@ export function Policies(scope: Scope) {
             edit={() => edit({ policy: p, kind })}
             remove={() =>
               remove({
-                title: `Delete policy “${p.name}”?`,
+                title: `Delete policy ${quoted(p)}?`,
                 text: "Its settings stop applying to queues and exchanges immediately. Another policy may then apply.",
                 path: `${kind}/${at`${p.vhost}/${p.name}`}`,
                 dryRun: true,

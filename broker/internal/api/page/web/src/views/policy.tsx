@@ -5,6 +5,7 @@ import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { type Argument, policyKeys, useCatalogue } from "../settings/catalogue";
 import { Settings, useDraft } from "../settings/settings";
 import type { Policy } from "../types";
+import { update } from "../update";
 import { Matches } from "./matches";
 
 export type Edited = { policy: Partial<Policy>; kind: "policies" | "operator-policies" };
@@ -68,8 +69,9 @@ export function EditPolicy({
     const definition = draft.table();
     if (Object.keys(definition).length === 0) throw new Error("A policy needs at least one setting.");
     const path = `${kind}/${at`${vhost}/${name}`}`;
-    if (!p.name) await mustBeNew(path, `a policy “${name}”`);
     const body = { pattern, "apply-to": to, priority: +priority, definition };
+    if (p.name) return update({ path, was: p, mine: body, consent });
+    await mustBeNew(path, `a policy “${name}”`);
     await consent("PUT", path, body);
     await call("PUT", path, body);
     done();
@@ -126,6 +128,7 @@ export function EditPolicy({
               label="Name"
               value={typedName}
               set={setName}
+              trims
               placeholder={name}
               required={!name}
               maxLength={255}

@@ -64,7 +64,7 @@ export function Publish({
       delivery_mode: persistent ? 2 : 1,
       headers: headers.table(),
     };
-    const { routed } = await call<{ routed: boolean }>(
+    const { routed, duplicate } = await call<{ routed: boolean; duplicate?: boolean }>(
       "POST",
       at`exchanges/${vhost}/${exchange || "amq.default"}/publish`,
       {
@@ -75,6 +75,7 @@ export function Publish({
       },
     );
     if (!routed) throw new Error("No queue has taken the message: no binding matches.");
+    if (duplicate) throw new Error("The message was dropped as a duplicate: its deduplication key is known.");
     tell("Published and routed to a queue.");
     done?.();
   };

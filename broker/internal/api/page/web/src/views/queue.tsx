@@ -10,6 +10,7 @@ import { Described } from "../settings/described";
 import { type Column, Table } from "../table";
 import type { ChannelDetails, Cluster, Consumer, Details, Holder, Move, Queue as QueueInfo } from "../types";
 import { Badge, Crumb, Empty, List, Loaded, Section } from "../ui";
+import { withBlanks } from "../visible";
 import { QueueAttention, Reasons } from "./attention";
 import { Bindings } from "./bind";
 import { ChannelLink, ConnectionLink, prefetch } from "./client";
@@ -46,17 +47,17 @@ export function Queue({ route: { path, query } }: { route: Route }) {
   return (
     <>
       <Crumb to="queues" title="Queues" />
-      <Loaded poll={queue} gone={<a href={link(["events"], { search: name })}>See who deleted it</a>}>
+      <Loaded poll={queue} gone={<a href={link(["events"], { vhost, name })}>See who deleted it</a>}>
         {(q) => (
           <>
             <div class="bar">
               <h1>
-                {q.name} {q.vhost !== "/" && <small class="muted">in {q.vhost}</small>}
+                {withBlanks(q.name)} {q.vhost !== "/" && <small class="muted">in {q.vhost}</small>}
               </h1>
               {q.type === "stream" && <Badge>stream</Badge>}
               <Reasons queue={q} />
               <a href={link(["traces"], { vhost, queue: name })}>Its traces</a>
-              <a href={link(["events"], { search: name })}>Its history</a>
+              <a href={link(["events"], { vhost, search: name })}>Its history</a>
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && <Button onClick={() => open("publish")}>Publish</Button>}
                 {(rights.administrates || may("configure")) && q.type !== "stream" && (
@@ -78,12 +79,22 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 title="Messages"
                 show={count}
                 lines={[
-                  { name: q.type === "stream" ? "Retained" : "Ready", points: lengths(q.messages_ready_details) },
+                  {
+                    name: q.type === "stream" ? "Retained" : "Ready",
+                    points: lengths(q.messages_ready_details),
+                    now: q.messages_ready,
+                  },
                   ...(q.type === "stream"
                     ? []
-                    : [{ name: "Unacked", points: lengths(q.messages_unacknowledged_details) }]),
-                  ...[{ name: "Delayed", points: lengths(q.messages_delayed_details) }].filter((line) =>
-                    line.points.some(([, n]) => n > 0),
+                    : [
+                        {
+                          name: "Unacked",
+                          points: lengths(q.messages_unacknowledged_details),
+                          now: q.messages_unacknowledged,
+                        },
+                      ]),
+                  ...[{ name: "Delayed", points: lengths(q.messages_delayed_details), now: q.messages_delayed }].filter(
+                    (line) => line.now > 0 || line.points.some(([, n]) => n > 0),
                   ),
                 ]}
               />
@@ -152,7 +163,6 @@ export function Queue({ route: { path, query } }: { route: Route }) {
                 close={() => open(undefined)}
                 done={() => {
                   if (dialog === "delete") location.hash = link(["queues"]);
-                  else queue.again();
                 }}
               />
             )}

@@ -3,7 +3,7 @@ import { at, call, type Rights } from "../api";
 import { useApp } from "../app";
 import { Confirm } from "../consent";
 import { Button } from "../controls";
-import { count, plural } from "../format";
+import { count, plural, quoted } from "../format";
 import { usePoll } from "../poll";
 import { amend, link, type Route } from "../route";
 import type { Column } from "../table";
@@ -167,7 +167,12 @@ export function Queues({ route: { query } }: { route: Route }) {
         }
       />
       {dialog === "new" && (
-        <NewQueue vhosts={vhosts.map((v) => v.name)} close={() => open(undefined)} done={queues.again} />
+        <NewQueue
+          vhosts={vhosts.map((v) => v.name)}
+          chosen={vhost || undefined}
+          close={() => open(undefined)}
+          done={queues.again}
+        />
       )}
       {purged && <RemoveQueues queues={[purged]} purge close={() => purge(undefined)} done={queues.again} />}
       {(dialog === "purge" || dialog === "delete") && (
@@ -195,30 +200,34 @@ export function RemoveQueues({
   queues: Queue[];
   purge: boolean;
   close: () => void;
-  done: () => void;
+  done?: () => void;
 }) {
   const { tell } = useApp();
   const pathOf = (q: Queue) => at`queues/${q.vhost}/${q.name}` + (purge ? "/contents" : "");
   const consumers = queues.reduce((n, q) => n + q.consumers, 0);
-  const which = queues.length === 1 ? `“${queues[0]?.name}”` : plural(queues.length, "queue");
+  const [only] = queues.length === 1 ? queues : [];
+  const which = only ? quoted(only) : plural(queues.length, "queue");
+  const [removed] = useState(() => new Set<string>()); // A second attempt leaves these out.
+  const left = () => queues.filter((q) => !removed.has(keyOf(q)));
   const remove = async () => {
     const failures: string[] = [];
-    for (const q of queues) {
+    for (const q of left()) {
       try {
         await call("DELETE", pathOf(q));
+        removed.add(keyOf(q));
       } catch (e) {
         failures.push(`${q.name}: ${e instanceof Error ? e.message : e}`);
       }
     }
-    done();
     if (failures.length > 0) throw new Error(failures.join("\n"));
+    done?.();
     tell(purge ? `Purged ${which}.` : `Deleted ${which}.`);
   };
   return (
     <Confirm
       title={purge ? `Purge ${which}?` : `Delete ${which}?`}
       submit={purge ? (n) => `Remove ${plural(n, "message")}` : `Delete ${queues.length === 1 ? "the queue" : which}`}
-      changes={queues.map((q) => ["DELETE", pathOf(q)])}
+      changes={left().map((q) => ["DELETE", pathOf(q)])}
       action={remove}
       close={close}
     >
@@ -231,7 +240,7 @@ export function RemoveQueues({
       {queues.length > 1 && (
         <ul class="names">
           {queues.map((q) => (
-            <li key={keyOf(q)}>{q.name}</li>
+            <li key={keyOf(q)}>{quoted(q)}</li>
           ))}
         </ul>
       )}

@@ -9,6 +9,7 @@ import type { ChannelDetails, Page, Queue } from "../types";
 import { Badge, Empty, Loaded, Section, type Tone } from "../ui";
 import { ConnectionLink } from "./client";
 import { useOffsetChanges } from "./offsets";
+import { useLastPage } from "./paged";
 
 interface Reader {
   name: string;
@@ -80,7 +81,7 @@ export function Readers({ queue: q, changed }: { queue: Queue; changed: () => vo
   const readers = usePoll<Page<Reader>>(
     `${at`stream-readers/${q.vhost}/${q.name}?name=${search}`}&page=${page}&page_size=10`,
   );
-  if (page > 1 && readers.failure?.status === 400) go(1); // The list has shrunk.
+  useLastPage(readers, go);
   const { actionsOf, cutButton, dialogs } = useOffsetChanges(q.vhost, q.name, () => {
     readers.again();
     changed();
@@ -96,8 +97,9 @@ export function Readers({ queue: q, changed }: { queue: Queue; changed: () => vo
         </>
       }
     >
-      {(search || (readers.data?.page_count ?? 0) > 1) && <Field label="Find a name" value={search} set={setSearch} />}
-      {readers.missing && <p role="status">The list lacks the readers of {readers.missing}, which gave no answer.</p>}
+      {(search || (readers.data?.page_count ?? 0) > 1) && (
+        <Field label="Find a name" value={search} set={setSearch} trims />
+      )}
       <Loaded poll={readers}>
         {({ items, page_count: pages }) =>
           items.length > 0 ? (

@@ -85,7 +85,7 @@ function Cause({ vhost, exchange, step }: { vhost: string; exchange: string; ste
   if (step.kind === "unroutable" && exchange)
     return <a href={link(["exchanges", vhost, exchange])}>See the bindings</a>;
   const event = { purged: "purged", queue_deleted: "queue.deleted" }[step.reason ?? ""];
-  return event ? <a href={link(["events"], { search: `${event} ${step.queue}` })}>See who did that</a> : null;
+  return event ? <a href={link(["events"], { vhost, name: step.queue, search: event })}>See who did that</a> : null;
 }
 
 const Gaps = ({ gaps = [] }: { gaps?: Gap[] | undefined }) => (
@@ -195,7 +195,7 @@ function Conditions({ given, search }: { given: Typed; search: (typed: Typed) =>
     >
       <FilterFields typed={typed} set={type} />
       <Choice label="What happened" options={[["", "Anything"], ...options]} {...bound("step")} />
-      <Field label="Queue" {...bound("queue")} />
+      <Field label="Queue" trims {...bound("queue")} />
       <Field label="From" type="datetime-local" {...bound("since")} />
       <Field label="Until" type="datetime-local" {...bound("until")} />
       <Button onClick={() => search({ ...typed, since: midnight(1), until: midnight(0) })}>Yesterday</Button>

@@ -5,6 +5,7 @@ import { Choice, Dialog, Field, Form, useVhost } from "../form";
 import { usePoll } from "../poll";
 import type { Column } from "../table";
 import { Empty } from "../ui";
+import { update } from "../update";
 import { Buttons, Listed, type Removal, Remove } from "./listed";
 
 interface TopicPermission {
@@ -32,8 +33,8 @@ export function TopicPermissions({
     { title: "User", cell: (p) => p.user },
     { title: "Virtual host", cell: (p) => p.vhost },
     { title: "Exchange", cell: (p) => p.exchange },
-    { title: "Write", wide: true, cell: (p) => <code>{p.write || "nothing"}</code> },
-    { title: "Read", wide: true, cell: (p) => <code>{p.read || "nothing"}</code> },
+    { title: "Write", cell: (p) => <code>{p.write || "nothing"}</code> },
+    { title: "Read", cell: (p) => <code>{p.read || "nothing"}</code> },
     {
       title: "Actions",
       number: true,
@@ -100,12 +101,14 @@ function Edit({
   const [read, setRead] = useState(p.read ?? ".*");
   const [consent, question] = useConsent();
   const save = async () => {
-    const all = p.user ? [] : await call<TopicPermission[]>("GET", "topic-permissions");
-    if (all.some((other) => other.user === user && other.vhost === vhost && other.exchange === exchange)) {
-      throw new Error(`There is a topic permission of “${user}” for “${exchange}” already.`);
-    }
+    const stored = async () => {
+      const all = await call<TopicPermission[]>("GET", "topic-permissions");
+      return all.find((other) => other.user === user && other.vhost === vhost && other.exchange === exchange);
+    };
     const path = at`topic-permissions/${vhost}/${user}`;
     const body = { exchange, write, read };
+    if (p.user) return update({ path, was: p, mine: body, read: stored, consent });
+    if (await stored()) throw new Error(`There is a topic permission of “${user}” for “${exchange}” already.`);
     await consent("PUT", path, body);
     await call("PUT", path, body);
     done();

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
 import { Button } from "../controls";
-import { Check, Choice, Dialog, Field, Form, useVhost } from "../form";
+import { Check, Choice, Dialog, Field, Form, NameField, useVhost } from "../form";
 import { duration, moment, size } from "../format";
 import { usePoll } from "../poll";
 import { link, type Route } from "../route";
@@ -71,7 +71,13 @@ export function withHeaderSplit(typed: Typed): Typed {
 
 export function FilterFields({ typed, set }: { typed: Typed; set: (typed: Typed) => void }) {
   const field = (key: string, label: string, placeholder: string) => (
-    <Field label={label} placeholder={placeholder} value={typed[key] ?? ""} set={(v) => set({ ...typed, [key]: v })} />
+    <Field
+      label={label}
+      placeholder={placeholder}
+      trims
+      value={typed[key] ?? ""}
+      set={(v) => set({ ...typed, [key]: v })}
+    />
   );
   return (
     <>
@@ -125,7 +131,7 @@ function NewTrace({ live, close }: { live: boolean; close: () => void }) {
   return (
     <Dialog title={live ? "Follow live" : "Keep a trace"} close={close}>
       <Form submit="Start the trace" action={start} close={close}>
-        {!live && <Field label="Name" required value={name} set={setName} />}
+        {!live && <NameField value={name} set={setName} />}
         {vhosts.length > 1 && (
           <Choice label="Virtual host" value={vhost} options={vhosts.map((v) => [v, v])} set={setVhost} />
         )}

@@ -2,12 +2,13 @@ import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
 import { useApp } from "../app";
 import { useConsent } from "../consent";
-import { Choice, Dialog, Field, Form, useVhost } from "../form";
+import { Choice, Dialog, Field, Form, NameField, useVhost } from "../form";
 import { usePoll } from "../poll";
 import { link } from "../route";
 import type { Column } from "../table";
 import type { Account } from "../types";
 import { Badge, Empty } from "../ui";
+import { update } from "../update";
 import { limitsText, useLimits } from "./limits";
 import { Buttons, Listed, type Removal, Remove, type Scope, within } from "./listed";
 import { TopicPermissions } from "./topics";
@@ -114,9 +115,9 @@ export function Permissions({ users, ...scope }: Scope & { users?: string[] }) {
   const columns: Column<Permission>[] = [
     { title: "User", cell: (p) => p.user },
     { title: "Virtual host", cell: (p) => p.vhost },
-    { title: "Configure", wide: true, cell: (p) => <code>{p.configure || "nothing"}</code> },
-    { title: "Write", wide: true, cell: (p) => <code>{p.write || "nothing"}</code> },
-    { title: "Read", wide: true, cell: (p) => <code>{p.read || "nothing"}</code> },
+    { title: "Configure", cell: (p) => <code>{p.configure || "nothing"}</code> },
+    { title: "Write", cell: (p) => <code>{p.write || "nothing"}</code> },
+    { title: "Read", cell: (p) => <code>{p.read || "nothing"}</code> },
     {
       title: "Actions",
       number: true,
@@ -161,6 +162,9 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
   const [password, setPassword] = useState("");
   const [tag, setTag] = useState(user.tags?.join(",") ?? "");
   const limits = useLimits("user", user.limits);
+  const credentials = password
+    ? { password, password_hash: undefined }
+    : { password_hash: user.password_hash, hashing_algorithm: user.hashing_algorithm };
   const known = tags.some(([t]) => t === tag);
   return (
     <Dialog title={user.name ? `Change user “${user.name}”` : "New user"} close={close}>
@@ -170,18 +174,19 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
         done={`User “${name}” is saved.`}
         action={async () => {
           const path = at`users/${name}`;
-          if (!user.name) await mustBeNew(path, `a user “${name}”`);
-          // The user may have changed, or may have been deleted, since the list was loaded.
-          const now = user.name ? await call<Account>("GET", path) : user;
-          const credentials = password
-            ? { password }
-            : { password_hash: now.password_hash ?? "", hashing_algorithm: now.hashing_algorithm };
-          await call("PUT", path, { tags: tag === user.tags?.join(",") ? now.tags : tag, ...credentials });
-          await limits.save(name);
+          const mine = { tags: tag.split(",").filter(Boolean), ...credentials };
+          if (user.name) {
+            await limits.save(name); // A new password or tag ends the user's sessions, which may include this one.
+            await update({ path, was: user, mine });
+          } else {
+            await mustBeNew(path, `a user “${name}”`);
+            await call("PUT", path, mine);
+            await limits.save(name);
+          }
           done();
         }}
       >
-        {!user.name && <Field label="Name" value={name} set={setName} required maxLength={255} />}
+        {!user.name && <NameField value={name} set={setName} />}
         <Field
           label="Password"
           type="password"
@@ -227,9 +232,9 @@ function EditPermission({
         action={async () => {
           const path = at`permissions/${vhost}/${user}`;
           const body = { configure, write, read };
+          if (p.user) return update({ path, was: p, mine: body, consent });
           // A first permission replaces nothing, and the form shows all that it allows.
-          if (p.user) await consent("PUT", path, body);
-          else await mustBeNew(path, `a permission for “${user}” in “${vhost}”`);
+          await mustBeNew(path, `a permission for “${user}” in “${vhost}”`);
           await call("PUT", path, body);
           done();
         }}

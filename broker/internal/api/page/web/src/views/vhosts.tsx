@@ -1,11 +1,12 @@
 import { useState } from "preact/hooks";
 import { at, call, mustBeNew } from "../api";
-import { Choice, Dialog, Field, Form } from "../form";
+import { Choice, Dialog, Field, Form, NameField } from "../form";
 import { count } from "../format";
 import { usePoll } from "../poll";
 import { link } from "../route";
 import type { Column } from "../table";
 import type { Vhost } from "../types";
+import { update } from "../update";
 import { limitsText, useLimits } from "./limits";
 import { Buttons, Listed, type Removal, Remove, within } from "./listed";
 
@@ -93,18 +94,19 @@ function EditVhost({
         close={close}
         done={`Virtual host “${name}” is saved.`}
         action={async () => {
-          if (!vhost.name) await mustBeNew(at`vhosts/${name}`, `a virtual host “${name}”`);
-          await call("PUT", at`vhosts/${name}`, {
-            description,
-            tags: vhost.tags ?? [],
-            default_queue_type: type,
-            tracing: firehose === "on",
-          });
+          const path = at`vhosts/${name}`;
+          const mine = { description, tags: vhost.tags ?? [], default_queue_type: type, tracing: firehose === "on" };
+          if (vhost.name) {
+            await update({ path, was: vhost, mine });
+          } else {
+            await mustBeNew(path, `a virtual host “${name}”`);
+            await call("PUT", path, mine);
+          }
           await limited.save(name);
           done();
         }}
       >
-        {!vhost.name && <Field label="Name" value={name} set={setName} required maxLength={255} />}
+        {!vhost.name && <NameField value={name} set={setName} />}
         <Field label="Description" value={description} set={setDescription} />
         <Choice
           label="Default queue type"

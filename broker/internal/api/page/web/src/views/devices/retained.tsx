@@ -8,6 +8,7 @@ import { amend, link } from "../../route";
 import { type Column, Pager, Table } from "../../table";
 import type { Page } from "../../types";
 import { Empty, Loaded } from "../../ui";
+import { useLastPage } from "../paged";
 import { Deletion } from "./deletion";
 import { Excerpt, type Message, WholeMessage } from "./message";
 
@@ -92,6 +93,7 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
   });
   const path = `${at`mqtt/retained/${vhost}`}${isTree ? "/tree" : ""}?${parameters}`;
   const poll = usePoll<Page<Branch | Message>>(path);
+  useLastPage(poll);
   const again = () => {
     amend({ page: "" });
     poll.again();

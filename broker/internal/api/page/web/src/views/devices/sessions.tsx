@@ -7,6 +7,7 @@ import { usePoll } from "../../poll";
 import { amend, link } from "../../route";
 import { type Column, Table } from "../../table";
 import { Badge, Empty, List, Loaded, Section } from "../../ui";
+import { withBlanks } from "../../visible";
 import { NameFilter, Paged, usePages } from "../paged";
 import { Deletion } from "./deletion";
 import { type Message, WholeMessage } from "./message";
@@ -196,9 +197,12 @@ export function Session({ vhost, client }: { vhost: string; client: string }) {
       </p>
       <div class="bar">
         <h1>
-          {client} {vhost !== "/" && <small class="muted">in {vhost}</small>}
+          {withBlanks(client)} {vhost !== "/" && <small class="muted">in {vhost}</small>}
         </h1>
         <span class="space" />
+        {rights.administrates && poll.data?.node && (
+          <span class="muted">A session can be deleted only while its client is away. Close its connection first.</span>
+        )}
         {rights.administrates && poll.data?.node === null && <Button onClick={() => setDeleting(true)}>Delete…</Button>}
       </div>
       <Loaded poll={poll}>{(s) => <SessionParts of={s} />}</Loaded>
