@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Failure, look } from "./api";
 
 /**
@@ -31,13 +31,11 @@ export interface Poll<T> {
   at: number | undefined; // when data arrived
   missing?: string; // the brokers whose part data lacks
   failure: Failure | undefined; // of the last request
-  again: () => void; // polls immediately
 }
 
 /** usePoll fetches a path periodically while the page is visible, and after each of the user's actions. */
 export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
   const [state, set] = useState<{ data?: T; path?: string; at?: number; missing?: string; failure?: Failure }>({});
-  const wake = useRef<() => void>(() => {});
   useEffect(() => {
     if (path === undefined) return;
     const ending = new AbortController();
@@ -72,7 +70,6 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
       const rest = Math.min(Math.max(every, cost / atMost), 60_000);
       if (!ending.signal.aborted) timer = window.setTimeout(ask, again ? 0 : rest);
     };
-    wake.current = ask;
     document.addEventListener("visibilitychange", ask);
     addEventListener(acted, ask);
     ask();
@@ -84,5 +81,5 @@ export function usePoll<T>(path: string | undefined, every = 5000): Poll<T> {
     };
   }, [path, every]);
   const { data, path: of, at, missing, failure } = state;
-  return { data, path: of, at, missing, failure, again: useCallback(() => wake.current(), []) };
+  return { data, path: of, at, missing, failure };
 }

@@ -81,10 +81,8 @@ export function Bind({
   exchange,
   queue,
   close,
-  done,
 }: ({ exchange: ExchangeInfo; queue?: never } | { queue: Queue; exchange?: never }) & {
   close: () => void;
-  done: () => void;
 }) {
   const { vhost, name } = exchange ?? queue;
   const [kind, setKind] = useState("q");
@@ -117,7 +115,6 @@ export function Bind({
           }
           const body = { routing_key: key, arguments: draft.table() };
           await call("POST", at`bindings/${vhost}/e/${from}/${kind}/${to}`, body);
-          done();
         }}
       >
         <div class="pair">
@@ -186,8 +183,8 @@ export function Bindings({ queue: q }: { queue: Queue }) {
           </ul>
         )}
       </Loaded>
-      {binding && <Bind queue={q} close={() => bind(false)} done={bindings.again} />}
-      {asked && <Unbind binding={asked} text={textOf(asked)} close={() => ask(undefined)} done={bindings.again} />}
+      {binding && <Bind queue={q} close={() => bind(false)} />}
+      {asked && <Unbind binding={asked} text={textOf(asked)} close={() => ask(undefined)} />}
     </Section>
   );
 }

@@ -12,7 +12,7 @@ export function CloseConnection({
   name: string;
   shown: string; // the name that the user knows it by
   close: () => void;
-  done: () => void;
+  done?: () => void;
 }) {
   const [reason, setReason] = useState("");
   return (
@@ -24,7 +24,7 @@ export function CloseConnection({
         done="Closed the connection."
         action={async () => {
           await call("DELETE", at`connections/${name}`, undefined, { "X-Reason": reason });
-          done();
+          done?.();
         }}
       >
         <p>

@@ -230,10 +230,8 @@ export function Cluster({ name }: { name?: string }) {
           <Section title="Changes of leaders">
             <Promotions list={c.promotions.filter((p) => !one || [p.from, p.to].includes(one.name))} />
           </Section>
-          {change && <Change {...change} close={() => open(undefined)} done={cluster.again} />}
-          {transferring && (
-            <Transfer group={transferring} brokers={c.brokers} close={() => transfer(undefined)} done={cluster.again} />
-          )}
+          {change && <Change {...change} close={() => open(undefined)} />}
+          {transferring && <Transfer group={transferring} brokers={c.brokers} close={() => transfer(undefined)} />}
         </>
       )}
     </Loaded>
@@ -458,17 +456,7 @@ const changes = {
   remove: ["Remove", "It is drained and then permanently removed from the cluster. It can't come back with its data."],
 } as const;
 
-function Change({
-  action,
-  broker,
-  close,
-  done,
-}: {
-  action: keyof typeof changes;
-  broker: Broker;
-  close: () => void;
-  done: () => void;
-}) {
+function Change({ action, broker, close }: { action: keyof typeof changes; broker: Broker; close: () => void }) {
   const [name, setName] = useState("");
   const [title, text] = changes[action];
   return (
@@ -481,7 +469,6 @@ function Change({
         action={async () => {
           if (action === "remove" && name !== broker.name) throw new Error("The name does not match.");
           await call("POST", `cluster/${action}`, { broker: broker.name });
-          done();
         }}
       >
         <p>{text}</p>
@@ -491,17 +478,7 @@ function Change({
   );
 }
 
-function Transfer({
-  group: g,
-  brokers,
-  close,
-  done,
-}: {
-  group: Group;
-  brokers: Broker[];
-  close: () => void;
-  done: () => void;
-}) {
+function Transfer({ group: g, brokers, close }: { group: Group; brokers: Broker[]; close: () => void }) {
   const others = g.members.filter((name) => name !== g.leader && named(brokers, name)?.running);
   const [chosen, setTo] = useState("");
   const to = others.includes(chosen) ? chosen : others[0];
@@ -520,7 +497,6 @@ function Transfer({
         done={`${to} leads.`}
         action={async () => {
           await call("POST", "cluster/transfer", { group: g.id, to });
-          done();
         }}
       >
         <p>Clients notice a pause of some milliseconds. The new leader stays until its broker stops.</p>

@@ -11,17 +11,7 @@ import type { Vhost } from "../types";
 const usualForQueues = ["x-message-ttl", "x-dead-letter-exchange", "x-max-length"];
 const usualForStreams = ["x-max-age", "x-max-length-bytes", "x-stream-max-segment-size-bytes"];
 
-export function NewQueue({
-  vhosts,
-  chosen,
-  close,
-  done,
-}: {
-  vhosts: string[];
-  chosen?: string;
-  close: () => void;
-  done: () => void;
-}) {
+export function NewQueue({ vhosts, chosen, close }: { vhosts: string[]; chosen?: string; close: () => void }) {
   const [name, setName] = useState("");
   const [vhost, setVhost] = useVhost(vhosts, chosen);
   const [type, setType] = useState("");
@@ -40,7 +30,6 @@ export function NewQueue({
     await mustBeNew(at`queues/${vhost}/${name}`, `a queue “${name}”`);
     const lifetime = type === "stream" ? { durable: true } : { durable, auto_delete: autoDelete };
     await call("PUT", at`queues/${vhost}/${name}`, { ...lifetime, arguments: fields });
-    done();
   };
   return (
     <Dialog title="New queue" close={close}>
@@ -89,7 +78,7 @@ const exchangeTypes: Record<string, string[]> = {
   "x-message-deduplication": ["x-cache-size", "x-cache-ttl"],
 };
 
-export function NewExchange({ close, done }: { close: () => void; done: () => void }) {
+export function NewExchange({ close }: { close: () => void }) {
   const { rights } = useApp();
   const vhosts = rights.permissions.map((p) => p.vhost);
   const [vhost, setVhost] = useVhost(vhosts);
@@ -103,7 +92,6 @@ export function NewExchange({ close, done }: { close: () => void; done: () => vo
     await mustBeNew(at`exchanges/${vhost}/${name}`, `an exchange “${name}”`);
     const body = { type, durable, auto_delete: autoDelete, internal, arguments: draft.table() };
     await call("PUT", at`exchanges/${vhost}/${name}`, body);
-    done();
   };
   return (
     <Dialog title="New exchange" close={close}>

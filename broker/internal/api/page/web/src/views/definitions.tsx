@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { at, call } from "../api";
 import { useApp } from "../app";
 import { Choice, Failed, Field, useAction } from "../form";
-import { usePoll } from "../poll";
+import { refresh, usePoll } from "../poll";
 import type { Vhost } from "../types";
 import { Loaded, Section } from "../ui";
 import { Import } from "./import";
@@ -52,6 +52,7 @@ export function ClusterName() {
   const name = typed ?? stored.data?.name ?? "";
   const rename = async () => {
     await call("PUT", "cluster-name", { name });
+    refresh();
     tell(`The cluster is called “${name}”.`);
   };
   const form = (
@@ -63,7 +64,7 @@ export function ClusterName() {
       }}
     >
       <div class="bar end">
-        <Field label="Name" value={name} set={type} required />
+        <Field label="Name" value={name} set={type} required trims />
         <button type="submit" class="main" disabled={busy}>
           Rename the cluster
         </button>

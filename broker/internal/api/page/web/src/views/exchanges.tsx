@@ -79,7 +79,7 @@ export function Exchanges({ route: { query } }: { route: Route }) {
         rowKey={(x) => `${x.vhost}\n${x.name}`}
         empty={() => <Empty title="No exchange has such a name." />}
       />
-      {making && <NewExchange close={() => make(false)} done={exchanges.again} />}
+      {making && <NewExchange close={() => make(false)} />}
     </>
   );
 }
@@ -105,10 +105,6 @@ export function Exchange({ route: { path } }: { route: Route }) {
   const out = usePoll<Binding[]>(isDefault ? undefined : at`exchanges/${vhost}/${at_}/bindings/source`);
   const into = usePoll<Binding[]>(isDefault ? undefined : at`exchanges/${vhost}/${at_}/bindings/destination`);
   const [dialog, open] = useState<"publish" | "bind" | "delete">();
-  const again = () => {
-    out.again();
-    into.again();
-  };
   return (
     <>
       <Crumb to="exchanges" title="Exchanges" />
@@ -152,7 +148,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
                           exchange={x}
                           into={into.data ?? []}
                           out={to}
-                          removed={rights.may("read", vhost, at_) ? again : undefined}
+                          mayUnbind={rights.may("read", vhost, at_)}
                         />
                       )}
                     </Loaded>
@@ -183,7 +179,7 @@ export function Exchange({ route: { path } }: { route: Route }) {
                 />
               </Section>
               {dialog === "publish" && <Publish vhost={vhost} exchange={x.name} close={() => open(undefined)} />}
-              {dialog === "bind" && <Bind exchange={x} close={() => open(undefined)} done={again} />}
+              {dialog === "bind" && <Bind exchange={x} close={() => open(undefined)} />}
               {dialog === "delete" && (
                 <Confirm
                   title={`Delete exchange ${quoted(x)}?`}

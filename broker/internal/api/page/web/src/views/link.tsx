@@ -107,7 +107,7 @@ function fits(k: Key, value: Table): boolean {
 }
 
 /** EditLink creates or changes a shovel or an upstream. A key that the user doesn't change keeps its value. */
-export function EditLink({ edited, close, done }: { edited: Edited; close: () => void; done: () => void }) {
+export function EditLink({ edited, close }: { edited: Edited; close: () => void }) {
   const vhosts = (usePoll<Vhost[]>("vhosts?columns=name", 60_000).data ?? []).map((v) => v.name);
   const [vhost, choose] = useVhost(vhosts, edited.vhost);
   const [name, setName] = useState(edited.name ?? "");
@@ -133,7 +133,6 @@ export function EditLink({ edited, close, done }: { edited: Edited; close: () =>
     const mine = { value: { ...old, ...changes } };
     if (first.current) await update({ path: `${path}?keep_secrets=true`, was: first.current, mine });
     else await call("PUT", path, mine);
-    done();
   };
   const field = (k: Key) => {
     const set = (text: string) => type((before) => ({ ...before, [k.key]: text }));

@@ -75,7 +75,7 @@ function State({ of: l }: { of: Link }) {
 
 type Dialogs = { edit: (e: Edited) => void; remove: (r: Removal) => void };
 
-function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () => void }) {
+function Actions({ of: l, edit, remove }: Dialogs & { of: Link }) {
   const { rights } = useApp();
   const verb = l.owner ? "Restart" : "Start";
   const mayRestart = rights.makesPolicies || l.owner === rights.user.name;
@@ -91,11 +91,10 @@ function Actions({ of: l, edit, remove, done }: Dialogs & { of: Link; done: () =
           label={`${verb} ${titleOf(l)}`}
           send={() => call("POST", `${path}/restart${upstream}`)}
           said={l.owner ? `“${titleOf(l)}” restarts.` : `“${titleOf(l)}” starts, with your rights.`}
-          done={done}
         />
       )}
       {l.kind === "move" && (rights.administrates || rights.may("read", l.vhost, source)) && (
-        <StopMove move={{ ...l, queue: source }} done={done} />
+        <StopMove move={{ ...l, queue: source }} />
       )}
       {l.kind === "shovel" && !l.static && rights.makesPolicies && (
         <Buttons
@@ -172,15 +171,10 @@ export function Links({ route: { path, query } }: { route: Route }) {
   const [edited, edit] = useState<Edited>();
   const [removal, remove] = useState<Removal>();
   const onlyDown = query.get("attention") === "true";
-  const again = () => {
-    links.again();
-    moves.again();
-    upstreams.again();
-  };
   const actions: Column<Link> = {
     title: "Actions",
     number: true,
-    cell: (l) => <Actions of={l} edit={edit} remove={remove} done={again} />,
+    cell: (l) => <Actions of={l} edit={edit} remove={remove} />,
   };
   const list = (known: Link[]) => {
     const all = known.filter((l) => within(scope, { vhost: l.vhost, name: l.upstream ?? l.name }));
@@ -240,9 +234,9 @@ export function Links({ route: { path, query } }: { route: Route }) {
           />
         </div>
       )}
-      {edited && <EditLink edited={edited} close={() => edit(undefined)} done={again} />}
+      {edited && <EditLink edited={edited} close={() => edit(undefined)} />}
       <Moves poll={moves} title="Moves that have ended" only={(m) => !!m.ended && within(scope, m)} />
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }

@@ -72,7 +72,7 @@ export interface Removal {
   dryRun?: boolean; // the broker has a dry run for this deletion
 }
 
-export function Remove({ removal: r, close, done }: { removal: Removal; close: () => void; done: () => void }) {
+export function Remove({ removal: r, close }: { removal: Removal; close: () => void }) {
   return (
     <Confirm
       title={r.title}
@@ -82,7 +82,6 @@ export function Remove({ removal: r, close, done }: { removal: Removal; close: (
       done="Deleted."
       action={async () => {
         await call("DELETE", r.path);
-        done();
       }}
     >
       <p>{r.text}</p>

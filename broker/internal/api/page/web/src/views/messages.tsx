@@ -12,7 +12,6 @@ import { MoveDialog } from "./move";
 
 interface MessagesProps {
   queue: Queue;
-  moved: () => void;
   eager: boolean;
   /** retry opens the dialog for a retry at once. */
   retry: boolean;
@@ -38,7 +37,7 @@ async function browse(path: string, query: URLSearchParams): Promise<Browsed> {
 }
 
 /** Messages shows a queue's messages without consuming them. If eager, it loads them at once and opens the first. */
-export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps) {
+export function Messages({ queue, eager, retry, delayed }: MessagesProps) {
   const { rights } = useApp();
   const [match, setMatch] = useState("");
   const stream = queue.type === "stream";
@@ -234,7 +233,6 @@ export function Messages({ queue, moved, eager, retry, delayed }: MessagesProps)
           match={match}
           close={() => {
             move(false);
-            moved();
             refresh();
           }}
         />

@@ -23,13 +23,11 @@ export function Request({
   label,
   send,
   said,
-  done,
 }: {
   text: string;
   label: string;
   send: () => Promise<unknown>;
   said: string; // the notification shown on success
-  done: () => void;
 }) {
   const { tell } = useApp();
   const click = () =>
@@ -38,7 +36,6 @@ export function Request({
         () => tell(said),
         (e: Error) => tell(`${label}: ${e.message}`, true),
       )
-      .finally(done)
       .finally(refresh);
   return (
     <Button class="link" aria-label={label} onClick={click}>
@@ -47,13 +44,12 @@ export function Request({
   );
 }
 
-export const StopMove = ({ move, done }: { move: Pick<Move, "vhost" | "name" | "queue">; done: () => void }) => (
+export const StopMove = ({ move }: { move: Pick<Move, "vhost" | "name" | "queue"> }) => (
   <Request
     text="Stop"
     label={`Stop the move from ${move.queue}`}
     send={() => call("DELETE", movePath(move))}
     said="The move stops. The remaining messages stay in their queue."
-    done={done}
   />
 );
 
@@ -114,7 +110,7 @@ export function Moves({
   const actions: Column<Move> = {
     title: "Actions",
     number: true,
-    cell: (m) => m.state === "running" && <StopMove move={m} done={poll.again} />,
+    cell: (m) => m.state === "running" && <StopMove move={m} />,
   };
   return (
     <Section title={title}>

@@ -14,7 +14,7 @@ type Offset = { name: string; offset: number };
 type Offsets = { stream_id: string; first_offset: number; next_offset: number; offsets: Offset[] };
 type CutReader = { name: string; connection?: string; loses: number };
 type Cut = { stream_id: string; first_offset: number; messages: number; readers: CutReader[]; unanswered?: string[] };
-type Change = { path: string; all: Offsets; close: () => void; done: () => void };
+type Change = { path: string; all: Offsets; close: () => void };
 
 /** shown bounds the rows of a list. A stream may have 10,000 names. */
 const shown = 20;
@@ -28,17 +28,13 @@ const range = (all: Offsets): string =>
     : "The stream is empty.";
 
 /** useOffsetChanges returns the buttons and dialogs for the list of a stream's readers. */
-export function useOffsetChanges(vhost: string, name: string, changed: () => void) {
+export function useOffsetChanges(vhost: string, name: string) {
   const { rights } = useApp();
   const path = at`queues/${vhost}/${name}`;
   const mayRead = rights.may("read", vhost, name);
   const poll = usePoll<Offsets>(mayRead ? `${path}/offsets` : undefined);
   const [dialog, open] = useState<{ set?: Offset; remove?: Offset; cut?: boolean }>({});
-  const done = () => {
-    poll.again();
-    changed();
-  };
-  const change = poll.data && { path, all: poll.data, close: () => open({}), done };
+  const change = poll.data && { path, all: poll.data, close: () => open({}) };
   const actionsOf = (reader: string) => {
     const o = poll.data?.offsets.find((stored) => stored.name === reader);
     return (
@@ -70,7 +66,6 @@ export function useOffsetChanges(vhost: string, name: string, changed: () => voi
             path: path + at`/offsets?name=${dialog.remove.name}`,
           }}
           close={() => open({})}
-          done={done}
         />
       )}
     </>
@@ -78,14 +73,13 @@ export function useOffsetChanges(vhost: string, name: string, changed: () => voi
   return { actionsOf, cutButton, dialogs };
 }
 
-function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
+function SetOffset({ path, all, close, of }: Change & { of: Offset }) {
   const [offset, setOffset] = useState(String(of.offset));
   const [time, setTime] = useState("");
   const [streamID] = useState(all.stream_id); // A later poll may show another stream of this name.
   const action = async () => {
     const position = time ? { time: new Date(time).toISOString() } : { offset: Number(offset) };
     await call("PUT", path + at`/offsets?name=${of.name}`, { ...position, stream_id: streamID });
-    done();
   };
   return (
     <Dialog title={`Set the offset of “${of.name}”`} close={close}>
@@ -106,7 +100,7 @@ function SetOffset({ path, all, close, done, of }: Change & { of: Offset }) {
 }
 
 /** CutStream asks for an offset, and deletes only after its preview. */
-function CutStream({ path, all, close, done }: Change) {
+function CutStream({ path, all, close }: Change) {
   const [offset, setOffset] = useState("");
   const [cut, setCut] = useState<Cut>();
   const { busy, failure, run } = useAction();
@@ -116,7 +110,6 @@ function CutStream({ path, all, close, done }: Change) {
   };
   const action = async () => {
     await call("POST", `${path}/cut`, { offset: cut?.first_offset, stream_id: cut?.stream_id });
-    done();
   };
   return (
     <Dialog title="Cut off old messages" close={close}>

@@ -16,7 +16,6 @@ import { merged } from "../update";
 
 interface Props {
   queue: Queue;
-  changed: () => void;
 }
 
 const pathOf = (q: Queue) => at`queues/${q.vhost}/${q.name}`;
@@ -40,7 +39,7 @@ function Origin({ from, queue: q }: { from: string; queue: Queue }) {
 }
 
 /** InForce shows the value of each setting, and where it comes from. */
-export function InForce({ queue: q, changed }: Props) {
+export function InForce({ queue: q }: Props) {
   const { rights } = useApp();
   const [editing, edit] = useState(false);
   const known = policyKeys(useCatalogue()).filter((a) => a.override);
@@ -58,7 +57,7 @@ export function InForce({ queue: q, changed }: Props) {
           </>,
         ])}
       />
-      {editing && <EditOverrides queue={q} known={changeable} close={() => edit(false)} changed={changed} />}
+      {editing && <EditOverrides queue={q} known={changeable} close={() => edit(false)} />}
     </Section>
   );
 }
@@ -69,7 +68,7 @@ function changeOf(before: Table, after: Table): Table {
   return Object.fromEntries(keys.map((key) => [key, after[key] ?? null]));
 }
 
-function EditOverrides({ queue, known, close, changed }: Props & { known: Setting[]; close: () => void }) {
+function EditOverrides({ queue, known, close }: Props & { known: Setting[]; close: () => void }) {
   const [q] = useState(queue); // The form's change is relative to what it has shown.
   const before = q.overrides ?? {};
   const draft = useDraft(known, Object.fromEntries(Object.entries(before).filter(([, v]) => v !== false)));
@@ -86,7 +85,6 @@ function EditOverrides({ queue, known, close, changed }: Props & { known: Settin
     await consent("PATCH", `${pathOf(q)}/overrides`, change);
     merged(before, (await call<Queue>("GET", pathOf(q))).overrides ?? {}, after); // It throws on a conflict.
     await call("PATCH", `${pathOf(q)}/overrides`, change);
-    changed();
   };
   return (
     <Dialog title={`Override the settings of “${q.name}”`} close={close}>
@@ -122,12 +120,11 @@ function EditOverrides({ queue, known, close, changed }: Props & { known: Settin
 }
 
 /** Pause is the button that pauses or resumes a queue's deliveries. */
-export function Pause({ queue: q, changed }: Props) {
+export function Pause({ queue: q }: Props) {
   const [asked, ask] = useState<"Pause" | "Resume">(); // It stays as it is if somebody else acts meanwhile.
   const verb = q.paused ? "Resume" : "Pause";
   const action = async () => {
     await call(asked === "Pause" ? "PUT" : "DELETE", `${pathOf(q)}/pause`);
-    changed();
   };
   return (
     <>

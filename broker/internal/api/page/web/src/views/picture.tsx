@@ -63,12 +63,12 @@ export function Picture({
   exchange: x,
   into,
   out,
-  removed,
+  mayUnbind,
 }: {
   exchange: Exchange;
   into: Binding[];
   out: Binding[];
-  removed?: () => void; // called after a binding is removed; if undefined, removal is not offered
+  mayUnbind: boolean;
 }) {
   const [asked, ask] = useState<Binding>();
   if (out.length === 0 && into.length === 0) {
@@ -94,11 +94,9 @@ export function Picture({
         )}
         <strong>{x.name}</strong>
         <Fan from={1} to={right} />
-        <Ends bindings={out} side="destination" type={type} unbind={removed && ask} />
+        <Ends bindings={out} side="destination" type={type} unbind={mayUnbind ? ask : undefined} />
       </div>
-      {asked && (
-        <Unbind binding={asked} text={bindingText(asked, type)} close={() => ask(undefined)} done={() => removed?.()} />
-      )}
+      {asked && <Unbind binding={asked} text={bindingText(asked, type)} close={() => ask(undefined)} />}
     </>
   );
 }
@@ -186,12 +184,10 @@ export function Unbind({
   binding: b,
   text,
   close,
-  done,
 }: {
   binding: Binding;
   text: string; // describes the messages that the binding matches
   close: () => void;
-  done: () => void;
 }) {
   const kind = b.destination_type === "queue" ? "q" : "e";
   const key = b.properties_key.replaceAll(".", "%2E"); // A browser would resolve the keys “.” and “..”.
@@ -205,7 +201,6 @@ export function Unbind({
       done={`Unbound “${b.destination}”.`}
       action={async () => {
         await call("DELETE", path);
-        done();
       }}
     >
       <p>

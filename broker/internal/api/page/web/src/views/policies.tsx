@@ -55,10 +55,6 @@ export function Policies(scope: Scope) {
         ),
     },
   ];
-  const again = () => {
-    policies.again();
-    operators.again();
-  };
   return (
     <div class="stacked">
       <Listed
@@ -94,10 +90,9 @@ export function Policies(scope: Scope) {
           all={(edited.kind === "policies" ? policies : operators).data ?? []}
           vhosts={vhosts.map((v) => v.name)}
           close={() => edit(undefined)}
-          done={again}
         />
       )}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </div>
   );
 }

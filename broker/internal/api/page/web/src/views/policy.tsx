@@ -41,8 +41,7 @@ export function EditPolicy({
   vhosts,
   all,
   close,
-  done,
-}: Edited & { vhosts: string[]; all: Policy[]; close: () => void; done: () => void }) {
+}: Edited & { vhosts: string[]; all: Policy[]; close: () => void }) {
   const operator = kind !== "policies";
   const [typedName, setName] = useState(p.name ?? "");
   const [vhost, setVhost] = useVhost(vhosts, p.vhost);
@@ -74,7 +73,6 @@ export function EditPolicy({
     await mustBeNew(path, `a policy “${name}”`);
     await consent("PUT", path, body);
     await call("PUT", path, body);
-    done();
   };
   const what = operator ? "operator policy" : "policy";
   return (

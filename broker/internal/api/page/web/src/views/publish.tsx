@@ -41,13 +41,11 @@ export function Publish({
   exchange,
   routingKey = "",
   close,
-  done,
 }: {
   vhost: string;
   exchange: string;
   routingKey?: string;
   close: () => void;
-  done?: () => void;
 }) {
   const { tell } = useApp();
   const [key, setKey] = useState(routingKey);
@@ -77,7 +75,6 @@ export function Publish({
     if (!routed) throw new Error("No queue has taken the message: no binding matches.");
     if (duplicate) throw new Error("The message was dropped as a duplicate: its deduplication key is known.");
     tell("Published and routed to a queue.");
-    done?.();
   };
   return (
     <Dialog

@@ -60,9 +60,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               <a href={link(["events"], { vhost, search: name })}>Its history</a>
               <div class="tools">
                 {rights.may("write", vhost, "amq.default") && <Button onClick={() => open("publish")}>Publish</Button>}
-                {(rights.administrates || may("configure")) && q.type !== "stream" && (
-                  <Pause queue={q} changed={queue.again} />
-                )}
+                {(rights.administrates || may("configure")) && q.type !== "stream" && <Pause queue={q} />}
                 {may("read") && q.type !== "stream" && <Button onClick={() => open("purge")}>Purge</Button>}
                 {may("configure") && (
                   <Button class="danger" onClick={() => open("delete")}>
@@ -72,7 +70,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </div>
             </div>
             <QueueAttention queue={q} />
-            {q.type === "stream" && <Readers queue={q} changed={queue.again} />}
+            {q.type === "stream" && <Readers queue={q} />}
             {control}
             <div class="charts">
               <Chart
@@ -111,8 +109,8 @@ export function Queue({ route: { path, query } }: { route: Route }) {
             <Moves poll={moves} />
             {may("read") ? (
               <>
-                <Messages queue={q} moved={moves.again} eager={query.has("look")} retry={query.has("retry")} />
-                <Messages queue={q} moved={moves.again} eager={false} retry={false} delayed />
+                <Messages queue={q} eager={query.has("look")} retry={query.has("retry")} />
+                <Messages queue={q} eager={false} retry={false} delayed />
               </>
             ) : (
               <Section title="Messages">
@@ -120,9 +118,9 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               </Section>
             )}
             <Removed queue={q} />
-            {q.type !== "stream" && <Consumers queue={q} changed={queue.again} />}
+            {q.type !== "stream" && <Consumers queue={q} />}
             <Bindings queue={q} />
-            <InForce queue={q} changed={queue.again} />
+            <InForce queue={q} />
             <div class="columns">
               <Section title="About">
                 <List
@@ -167,7 +165,7 @@ export function Queue({ route: { path, query } }: { route: Route }) {
               />
             )}
             {dialog === "publish" && (
-              <Publish vhost={vhost} exchange="" routingKey={name} close={() => open(undefined)} done={queue.again} />
+              <Publish vhost={vhost} exchange="" routingKey={name} close={() => open(undefined)} />
             )}
           </>
         )}
@@ -247,7 +245,7 @@ const holderColumns: Column<Holder>[] = [
   { title: "For", number: true, cell: (h) => duration(h.age) },
 ];
 
-function Consumers({ queue: q, changed }: { queue: QueueInfo; changed: () => void }) {
+function Consumers({ queue: q }: { queue: QueueInfo }) {
   const { rights } = useApp();
   const [closing, close] = useState<ChannelDetails>();
   const actions: Column<Consumer> = {
@@ -280,7 +278,6 @@ function Consumers({ queue: q, changed }: { queue: QueueInfo; changed: () => voi
           name={closing.connection_name}
           shown={closing.user_provided_name || closing.connection_name}
           close={() => close(undefined)}
-          done={changed}
         />
       )}
       {q.unacknowledged_details.length > 0 && (

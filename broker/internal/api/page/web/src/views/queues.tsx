@@ -167,23 +167,15 @@ export function Queues({ route: { query } }: { route: Route }) {
         }
       />
       {dialog === "new" && (
-        <NewQueue
-          vhosts={vhosts.map((v) => v.name)}
-          chosen={vhost || undefined}
-          close={() => open(undefined)}
-          done={queues.again}
-        />
+        <NewQueue vhosts={vhosts.map((v) => v.name)} chosen={vhost || undefined} close={() => open(undefined)} />
       )}
-      {purged && <RemoveQueues queues={[purged]} purge close={() => purge(undefined)} done={queues.again} />}
+      {purged && <RemoveQueues queues={[purged]} purge close={() => purge(undefined)} />}
       {(dialog === "purge" || dialog === "delete") && (
         <RemoveQueues
           queues={chosen}
           purge={dialog === "purge"}
           close={() => open(undefined)}
-          done={() => {
-            select(new Map());
-            queues.again();
-          }}
+          done={() => select(new Map())}
         />
       )}
     </>

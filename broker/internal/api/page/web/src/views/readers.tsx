@@ -75,17 +75,14 @@ const columns: Column<Reader>[] = [
 const offsetsOf = ({ messages, first_offset: first = 0, next_offset: next = 0 }: Queue) =>
   messages > 0 ? `First offset ${first}, last offset ${next - 1}` : "The stream is empty";
 
-export function Readers({ queue: q, changed }: { queue: Queue; changed: () => void }) {
+export function Readers({ queue: q }: { queue: Queue }) {
   const [search, setSearch] = useState("");
   const [page, go] = useState(1);
   const readers = usePoll<Page<Reader>>(
     `${at`stream-readers/${q.vhost}/${q.name}?name=${search}`}&page=${page}&page_size=10`,
   );
   useLastPage(readers, go);
-  const { actionsOf, cutButton, dialogs } = useOffsetChanges(q.vhost, q.name, () => {
-    readers.again();
-    changed();
-  });
+  const { actionsOf, cutButton, dialogs } = useOffsetChanges(q.vhost, q.name);
   const actions: Column<Reader> = { title: "Actions", number: true, cell: (r) => actionsOf(r.name) };
   return (
     <Section

@@ -291,7 +291,7 @@ export function Stories({ route: { path: parts, query } }: { route: Route }) {
             {trace.running && (
               <div class="tools">
                 <Check label="Follow" value={follows} set={(on) => amend({ follow: String(on), before: "" })} />
-                {makesPolicies && <StopTrace trace={trace} done={poll.again} />}
+                {makesPolicies && <StopTrace trace={trace} />}
               </div>
             )}
           </div>

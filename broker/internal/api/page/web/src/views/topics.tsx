@@ -66,16 +66,8 @@ export function TopicPermissions({
         create={() => edit({})}
         empty={<Empty title="There are none.">Users with write permission may use any routing key.</Empty>}
       />
-      {edited && (
-        <Edit
-          permission={edited}
-          users={users}
-          vhosts={vhosts}
-          close={() => edit(undefined)}
-          done={permissions.again}
-        />
-      )}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={permissions.again} />}
+      {edited && <Edit permission={edited} users={users} vhosts={vhosts} close={() => edit(undefined)} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }
@@ -85,13 +77,11 @@ function Edit({
   users,
   vhosts,
   close,
-  done,
 }: {
   permission: Partial<TopicPermission>;
   users: string[];
   vhosts: string[];
   close: () => void;
-  done: () => void;
 }) {
   const [chosen, setUser] = useState(p.user);
   const user = chosen ?? users[0] ?? ""; // The list may arrive late.
@@ -111,7 +101,6 @@ function Edit({
     if (await stored()) throw new Error(`There is a topic permission of “${user}” for “${exchange}” already.`);
     await consent("PUT", path, body);
     await call("PUT", path, body);
-    done();
   };
   return (
     <Dialog

@@ -51,13 +51,12 @@ export const TraceState = ({ trace: t }: { trace: Trace }) => (
   </span>
 );
 
-export const StopTrace = ({ trace, done }: { trace: Trace; done: () => void }) => (
+export const StopTrace = ({ trace }: { trace: Trace }) => (
   <Request
     text="Stop"
     label={`Stop the trace ${trace.name}`}
     send={() => call("POST", `${tracePath(trace)}/stop`)}
     said="The trace has stopped. You can still search it."
-    done={done}
   />
 );
 
@@ -188,7 +187,7 @@ export function Traces({ route: { query } }: { route: Route }) {
     number: true,
     cell: (t) => (
       <span class="actions">
-        {t.running && <StopTrace trace={t} done={poll.again} />}
+        {t.running && <StopTrace trace={t} />}
         <Button class="link" aria-label={`Delete ${t.name}`} onClick={() => ask(t)}>
           Delete
         </Button>
@@ -226,7 +225,7 @@ export function Traces({ route: { query } }: { route: Route }) {
       </div>
       <Loaded poll={poll}>{list}</Loaded>
       {begun && <NewTrace live={begun === "live"} close={() => begin(undefined)} />}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={poll.again} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }

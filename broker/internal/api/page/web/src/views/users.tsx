@@ -35,11 +35,6 @@ export function Users({ name, forLimits }: { name?: string; forLimits?: boolean 
   const users = usePoll<Account[]>("users", 15_000);
   const [edited, edit] = useState<Partial<Account>>();
   const [removal, remove] = useState<Removal>();
-  const [changes, count] = useState(0); // Each change of a user loads the permissions anew.
-  const again = () => {
-    users.again();
-    count(changes + 1);
-  };
   const columns: Column<Account>[] = [
     { title: "User", cell: (u) => <a href={link(["users", u.name])}>{u.name}</a> },
     {
@@ -89,9 +84,9 @@ export function Users({ name, forLimits }: { name?: string; forLimits?: boolean 
         add="New user"
         create={name || forLimits ? undefined : () => edit({})}
       />
-      {!forLimits && <Permissions key={changes} name={name} users={users.data?.map((u) => u.name) ?? []} />}
-      {edited && <EditUser user={edited} close={() => edit(undefined)} done={again} />}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+      {!forLimits && <Permissions name={name} users={users.data?.map((u) => u.name) ?? []} />}
+      {edited && <EditUser user={edited} close={() => edit(undefined)} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }
@@ -149,15 +144,13 @@ export function Permissions({ users, ...scope }: Scope & { users?: string[] }) {
         empty={<Empty title="There are no permissions yet." />}
       />
       <TopicPermissions {...choices} only={only} />
-      {permitted && (
-        <EditPermission permission={permitted} {...choices} close={() => permit(undefined)} done={permissions.again} />
-      )}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={permissions.again} />}
+      {permitted && <EditPermission permission={permitted} {...choices} close={() => permit(undefined)} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }
 
-function EditUser({ user, close, done }: { user: Partial<Account>; close: () => void; done: () => void }) {
+function EditUser({ user, close }: { user: Partial<Account>; close: () => void }) {
   const [name, setName] = useState(user.name ?? "");
   const [password, setPassword] = useState("");
   const [tag, setTag] = useState(user.tags?.join(",") ?? "");
@@ -183,7 +176,6 @@ function EditUser({ user, close, done }: { user: Partial<Account>; close: () => 
             await call("PUT", path, mine);
             await limits.save(name);
           }
-          done();
         }}
       >
         {!user.name && <NameField value={name} set={setName} />}
@@ -208,13 +200,11 @@ function EditPermission({
   users,
   vhosts,
   close,
-  done,
 }: {
   permission: Partial<Permission>;
   users: string[];
   vhosts: string[];
   close: () => void;
-  done: () => void;
 }) {
   const [chosen, setUser] = useState(p.user);
   const user = chosen ?? users[0] ?? ""; // The list may arrive late.
@@ -236,7 +226,6 @@ function EditPermission({
           // A first permission replaces nothing, and the form shows all that it allows.
           await mustBeNew(path, `a permission for “${user}” in “${vhost}”`);
           await call("PUT", path, body);
-          done();
         }}
       >
         {!p.user && (

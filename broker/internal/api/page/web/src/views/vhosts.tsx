@@ -50,10 +50,6 @@ export function Vhosts({ name, forLimits }: { name?: string; forLimits?: boolean
       ),
     },
   ];
-  const again = () => {
-    vhosts.again();
-    limits.again();
-  };
   return (
     <>
       <Listed
@@ -65,8 +61,8 @@ export function Vhosts({ name, forLimits }: { name?: string; forLimits?: boolean
         add="New virtual host"
         create={name || forLimits ? undefined : () => edit({})}
       />
-      {edited && <EditVhost vhost={edited} limits={of(edited.name ?? "")} close={() => edit(undefined)} done={again} />}
-      {removal && <Remove removal={removal} close={() => remove(undefined)} done={again} />}
+      {edited && <EditVhost vhost={edited} limits={of(edited.name ?? "")} close={() => edit(undefined)} />}
+      {removal && <Remove removal={removal} close={() => remove(undefined)} />}
     </>
   );
 }
@@ -75,12 +71,10 @@ function EditVhost({
   vhost,
   limits,
   close,
-  done,
 }: {
   vhost: Partial<Vhost>;
   limits: Record<string, number>;
   close: () => void;
-  done: () => void;
 }) {
   const [name, setName] = useState(vhost.name ?? "");
   const [description, setDescription] = useState(vhost.description ?? "");
@@ -103,7 +97,6 @@ function EditVhost({
             await call("PUT", path, mine);
           }
           await limited.save(name);
-          done();
         }}
       >
         {!vhost.name && <NameField value={name} set={setName} />}

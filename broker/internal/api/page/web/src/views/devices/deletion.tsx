@@ -39,13 +39,11 @@ export function Deletion({
   vhost,
   selected,
   close,
-  done,
 }: {
   kind: "sessions" | "retained";
   vhost: string;
   selected: Record<string, string>;
   close: () => void;
-  done: () => void;
 }) {
   const { tell } = useApp();
   const path = at`mqtt/deletion/${kind}/${vhost}`;
@@ -77,7 +75,6 @@ export function Deletion({
     }
     tell(`Deleted ${amount(sum.deleted, sum.messages)}.`);
     if (sum.changed > 0) tell(`Skipped ${plural(sum.changed, noun)} that changed after the preview.`, true);
-    done();
   };
   const spared = !!preview?.spared && (
     <p>

@@ -94,10 +94,6 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
   const path = `${at`mqtt/retained/${vhost}`}${isTree ? "/tree" : ""}?${parameters}`;
   const poll = usePoll<Page<Branch | Message>>(path);
   useLastPage(poll);
-  const again = () => {
-    amend({ page: "" });
-    poll.again();
-  };
   const columns: Column<Branch>[] = [
     {
       title: "Topic",
@@ -177,9 +173,7 @@ export function Retained({ vhost, query }: { vhost: string; query: URLSearchPara
         }
       </Loaded>
       {opened && <Opened vhost={vhost} topic={opened} close={() => open(undefined)} />}
-      {deleting && (
-        <Deletion kind="retained" vhost={vhost} selected={deleting} close={() => setDeleting(undefined)} done={again} />
-      )}
+      {deleting && <Deletion kind="retained" vhost={vhost} selected={deleting} close={() => setDeleting(undefined)} />}
     </>
   );
 }

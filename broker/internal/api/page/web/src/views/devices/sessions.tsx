@@ -133,11 +133,6 @@ export function Sessions({ vhost, query }: { vhost: string; query: URLSearchPara
   selected.use_regex = String(query.get("regex") === "true");
   const pages = usePages<Listed>(at`mqtt/sessions/${vhost}`, query, selected);
   const top = usePoll<Record<string, Origin[]>>(`${at`mqtt/origins/${vhost}`}?${new URLSearchParams(selected)}`);
-  const again = () => {
-    amend({ page: "" });
-    pages.again();
-    top.again();
-  };
   return (
     <>
       <div class="bar">
@@ -179,9 +174,7 @@ export function Sessions({ vhost, query }: { vhost: string; query: URLSearchPara
         rowKey={(s) => `${s.vhost}\n${s.client_id}`}
         empty={(page) => <Empty title={page.total_count > 0 ? "No session matches." : "There are no MQTT sessions."} />}
       />
-      {deleting && (
-        <Deletion kind="sessions" vhost={vhost} selected={selected} close={() => setDeleting(false)} done={again} />
-      )}
+      {deleting && <Deletion kind="sessions" vhost={vhost} selected={selected} close={() => setDeleting(false)} />}
     </>
   );
 }
@@ -207,13 +200,7 @@ export function Session({ vhost, client }: { vhost: string; client: string }) {
       </div>
       <Loaded poll={poll}>{(s) => <SessionParts of={s} />}</Loaded>
       {deleting && (
-        <Deletion
-          kind="sessions"
-          vhost={vhost}
-          selected={{ client_id: client }}
-          close={() => setDeleting(false)}
-          done={poll.again}
-        />
+        <Deletion kind="sessions" vhost={vhost} selected={{ client_id: client }} close={() => setDeleting(false)} />
       )}
     </div>
   );
