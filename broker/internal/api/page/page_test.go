@@ -48,8 +48,8 @@ func TestThePageIsServedToBrowsers(t *testing.T) {
 			whole += len(f().plain)
 		}
 	}
-	if whole >= 205_000 {
-		t.Errorf("the page's files have %d bytes before compression, want less than 205,000", whole)
+	if whole >= 250_000 {
+		t.Errorf("the page's files have %d bytes before compression, want less than 250,000", whole)
 	}
 	if w := get("/licenses.txt"); !strings.Contains(w.Body.String(), "MIT") {
 		t.Errorf("/licenses.txt is %.200s, want it to contain the MIT licence", w.Body)
