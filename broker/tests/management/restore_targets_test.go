@@ -108,6 +108,24 @@ func TestARestoreFailsIfATighterLimitWouldDropMessages(t *testing.T) {
 	bt.NewClient(t, to).ExpectQueue("q", "aa bb cc")
 }
 
+func TestARestoreRefusesAPolicyThatWouldTrimAnotherQueue(t *testing.T) {
+	t.Parallel()
+	for _, definition := range []string{`"max-length":1`, `"max-length-bytes":2`} {
+		from, _ := bt.StartBroker(t)
+		bt.Request(t, from, bt.Guest, "PUT", "policies/%2f/p", `{"pattern":".","definition":{`+definition+`}}`, 201)
+		saved := bt.BackupOf(t, from, "")
+		to, _ := bt.StartBroker(t)
+		c := bt.NewClient(t, to)
+		c.Declare("bystander", nil)
+		c.PublishConfirmed("bystander", bt.Texts("aa bb cc")...)
+
+		testsupport.ExpectText(t, "the refusal", bt.RestoreTo(t, to, "", saved, 409), "would remove 2 messages from queue")
+		c.ExpectQueue("bystander", "aa bb cc")
+		bt.Request(t, to, bt.Guest, "DELETE", "queues/%2f/bystander/contents", "", 204)
+		bt.RestoreTo(t, to, "", saved, 200)
+	}
+}
+
 func TestARestoreGivesBackAllThatALimitedQueueHeld(t *testing.T) {
 	t.Parallel()
 	from, source := bt.StartWithClient(t)

@@ -16,7 +16,8 @@ import (
 // backupHandlers serves backups and restores.
 type backupHandlers struct {
 	*local
-	streams streams
+	dryRunAPI *dryRunHandlers
+	streams   streams
 }
 
 const (
@@ -93,7 +94,12 @@ func (s *backupHandlers) restore(w http.ResponseWriter, r *http.Request, _ []str
 	defer both.close()
 	_ = both.control.EnableFullDuplex() // This call can fail only with the response writers that tests use.
 	started, by := time.Now(), viewerOf(r).name
-	restored, err := s.restoreBackup(r.Context(), both, backups.Options{Selected: selected, Append: isSet(r, "append"), By: by})
+	options := backups.Options{Selected: selected, Append: isSet(r, "append"), By: by}
+	options.DryRun = func(ops []byte) (apitypes.DryRun, error) {
+		found, _, err := s.dryRunAPI.play(w, r, ops)
+		return found, err
+	}
+	restored, err := s.restoreBackup(r.Context(), both, options)
 	_ = both.extend(both.control.SetWriteDeadline, time.Now().Add(streamTimeout))
 	if err == nil {
 		s.logChange(r, "a backup was restored", "queues", restored.Queues, "messages", restored.Messages, "took", time.Since(started).Round(time.Millisecond))

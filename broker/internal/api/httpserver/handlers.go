@@ -33,7 +33,6 @@ type handlers struct {
 }
 
 func newHandlers(c *Config, l *local, p *peers) (h handlers) {
-	h.backupAPI = &backupHandlers{local: l}
 	h.backlogAPI = &backlogHandlers{local: l, source: c.Messages, peers: p}
 	h.clusterAPI = &clusterHandlers{local: l, source: c.Source, admin: c.ClusterAdmin, peers: p}
 	h.clientAPI = &clientHandlers{local: l, source: c.Source, peers: p}
@@ -55,6 +54,7 @@ func newHandlers(c *Config, l *local, p *peers) (h handlers) {
 		local: l, source: c.DryRuns, messages: c.Messages, peers: p,
 		declareAPI: h.declareAPI, definitionAPI: h.definitionAPI, overrideAPI: h.overrideAPI, vhostAPI: h.vhostAPI,
 	}
+	h.backupAPI = &backupHandlers{local: l, dryRunAPI: h.dryRunAPI}
 	h.linkAPI = &linkHandlers{local: l, peers: p, parameterAPI: h.parameterAPI}
 	h.healthAPI = &healthHandlers{local: l, source: c.Source, control: c.Control, peers: p}
 	h.migrationAPI = &migrationHandlers{local: l, peers: p}

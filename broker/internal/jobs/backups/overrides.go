@@ -34,11 +34,8 @@ func (p *plan) overridesAfter(q *topology.Queue) policies.Overrides {
 	return q.Overrides()
 }
 
-// addOverrides adds the ops for the overrides of the existing queues to c.
-func (p *plan) addOverrides(c *changes) {
-	for _, q := range base.Sorted(maps.Keys(p.existing), compareNames) {
-		if q.Overrides() != nil {
-			c.add(topology.AppendChangeOverrides(c.ops, p.existing[q].ID, q.Overrides()))
-		}
-	}
+// overridden returns the backup's queues that have overrides, and exist here.
+func (p *plan) overridden() []*topology.Queue {
+	existing := base.Sorted(maps.Keys(p.existing), compareNames)
+	return slices.DeleteFunc(existing, func(q *topology.Queue) bool { return q.Overrides() == nil })
 }

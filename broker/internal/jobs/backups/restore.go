@@ -29,6 +29,8 @@ type Options struct {
 	Append bool
 	// By is the name of the user that runs the restore.
 	By string
+	// DryRun tells what some ops of the topology would discard.
+	DryRun func(ops []byte) (apitypes.DryRun, error)
 }
 
 // cleanTime bounds the time for deleting the queues that a failed restore has created.
@@ -66,7 +68,7 @@ func (s *Store) Restore(ctx context.Context, from io.Reader, o Options) (done ap
 		return done, err
 	}
 	if len(p.conflicts) == 0 {
-		if err := s.findMessages(ctx, p, o.Append); err != nil {
+		if err := cmp.Or(s.findMessages(ctx, p, o.Append), p.findLosses(o.DryRun)); err != nil {
 			return done, err
 		}
 	}
@@ -147,7 +149,9 @@ func (j *restoration) declare(ctx context.Context) error {
 	for i := range j.plan.policies { // Policies come first, so that they apply to new queues from the start.
 		c.add(topology.AppendPutPolicy(c.ops, &j.plan.policies[i]))
 	}
-	j.plan.addOverrides(&c)
+	for _, q := range j.plan.overridden() {
+		c.add(topology.AppendChangeOverrides(c.ops, j.plan.existing[q].ID, q.Overrides()))
+	}
 	for _, x := range j.plan.exchanges {
 		c.add(topology.AppendDeclareExchange(c.ops, x))
 	}
