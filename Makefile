@@ -137,11 +137,11 @@ bench: build ## five minutes beside RabbitMQ, JetStream and a null broker; appen
 	--rounds 2 --duration 5s --warm-up 1s --commit "$$(git describe --always --dirty --abbrev=12)" \
 	--html bench/results.html --history bench/history.jsonl $(ARGS)
 
-benchmarks: build ## measure beside RabbitMQ, and write the manual's main tables and the chart (Linux, root); PLAY=short plays less
+benchmarks: build ## measure beside RabbitMQ, and write the manual's figures and charts (Linux, root); PLAY=short plays less
 	.ci/with-peer $(GO) run ./bench/tables $(if $(filter short,$(PLAY)),-short) -only '$(RUN)' \
 	-measure "$$(sed -n 's/^const Version = "\(.*\)"/\1/p' broker/version.go)+$$(git describe --always --dirty=.dirty --abbrev=12 --exclude '*')"
 
-benchmark-page: ## write those tables and the chart again, from the results in dist/benchmarks
+benchmark-page: ## write those figures and charts again, from the results in dist/benchmarks
 	$(GO) run ./bench/tables
 
 # All builds run from fresh copies, because the number of a binary's resident pages depends on the page cache.
