@@ -40,6 +40,7 @@ export interface DryRun {
 export interface Consequence {
   text: string;
   messages: number; // the number of messages that leave their queue; 0 if it is unknown, or if this is no loss
+  deadLetters?: boolean; // another queue gets them
 }
 
 const subjects: Record<string, string> = {
@@ -48,6 +49,8 @@ const subjects: Record<string, string> = {
   delivery_limit: "The delivery limit",
   at_most_once: "At-most-once",
   duplicates: "Deduplication",
+  message_ttl: "The TTL",
+  no_route: "The lack of a binding",
 };
 
 const inVhost = (vhost = "/") => (vhost === "/" ? "" : ` in “${vhost}”`);
@@ -87,7 +90,7 @@ export function describe(path: string, found: DryRun): Consequence[] {
     .concat(found.rights.map(rightText));
   return [
     ...others.map((text) => ({ text, messages: 0 })),
-    ...losses.map((l) => ({ text: lossText(l), messages: l.discarded + l.later })),
+    ...losses.map((l) => ({ text: lossText(l), messages: l.discarded + l.later, deadLetters: l.dead_letters })),
   ];
 }
 
@@ -118,5 +121,7 @@ export const total = (all: Consequence[]): number => all.reduce((sum, c) => sum 
 /** covers reports whether a consent to the shown consequences holds for the present ones. Counts may grow by a factor. */
 export function covers(shown: Consequence[], now: Consequence[], growth: number): boolean {
   const texts = new Set(shown.map((c) => c.text));
-  return total(now) <= total(shown) * growth && now.every((c) => c.messages > 0 || texts.has(c.text));
+  const deleted = (all: Consequence[]) => total(all.filter((c) => !c.deadLetters));
+  const isSimilar = total(now) <= total(shown) * growth && deleted(now) <= deleted(shown) * growth;
+  return isSimilar && now.every((c) => c.messages > 0 || texts.has(c.text));
 }

@@ -107,7 +107,7 @@ async function expireQueues(): Promise<void> {
 async function setATTL(): Promise<void> {
   await fill("spared", 2);
   await newPolicy("^spared$", "Message TTL", "1ms");
-  await says("Messages that already wait are spared.");
+  await says("Messages that already wait keep their former TTL.");
   await press("Create the policy");
   await closed();
   await until("the policy applies", async () => (await queueOf("spared")).policy === "spared");
@@ -396,6 +396,38 @@ async function seeAnAlternateExchange(): Promise<void> {
   await says("alternate exchange absent. It does not exist, so they are dropped or returned.");
 }
 
+async function cancelDelayedMessages(): Promise<void> {
+  await fill("late", 0);
+  const properties = { headers: { "x-delay": 3_600_000 } };
+  const message = { properties, routing_key: "late", payload: "m", payload_encoding: "string" };
+  const delay = async (n: number) => {
+    await ask("POST", "exchanges/%2F/amq.default/publish", message);
+    await holds("late", n);
+  };
+  await delay(1);
+  const old = await queueOf("late");
+  const polled = /api\/queues\/%2F\/late\?/;
+  await page.route(polled, (route) => route.fulfill({ json: old })); // No poll may tell of the second message.
+  await go("queues/%2F/late");
+  await button("Cancel…").click();
+  await says("This queue's 1 delayed message will be deleted permanently.");
+  await delay(2);
+  await press("Delete them");
+  await says("Nothing was deleted, because more messages are delayed now.");
+  await page.unroute(polled);
+  await says("This queue's 2 delayed messages will be deleted permanently.");
+  await press("Delete them");
+  await says("Cancelled 2 messages.");
+}
+
+async function deleteAUser(): Promise<void> {
+  await ask("PUT", "users/leaver", { password: "secret", tags: "" });
+  await go("users");
+  await button("Delete leaver").click();
+  await says("That deletes their exclusive queues");
+  await press("Cancel");
+}
+
 test("nothing is discarded by surprise", options, async (t) => {
   const brokers = await cluster(t);
   origin = brokers[0]?.origin ?? "";
@@ -433,6 +465,8 @@ test("nothing is discarded by surprise", options, async (t) => {
     "deleting a virtual host counts its messages, and asks again if there are more": deleteAVhost,
     "a failed dry run is not taken for a harmless one": purgeWithoutADryRun,
     "a queue's overrides are set, shown and removed": overrideSettings,
+    "cancelling delayed messages counts them, and asks again if there are more": cancelDelayedMessages,
+    "deleting a user tells of the queues that end": deleteAUser,
     "a queue is paused and resumed": pauseAQueue,
     "an exchange names its alternate exchange": seeAnAlternateExchange,
   };

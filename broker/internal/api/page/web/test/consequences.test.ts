@@ -34,3 +34,11 @@ test("a consent covers a little growth, but nothing new", () => {
   assert.ok(!covers([], [loss(1)], 2));
   assert.ok(!covers([loss(100)], [loss(100), right], 2));
 });
+
+test("a consent to dead-letter messages is none to delete them", () => {
+  const loss = { vhost: "/", queue: "q", cause: "length_limit", messages: 60, discarded: 50, later: 0 };
+  const of = (dead_letters: boolean) =>
+    describe("", { losses: [{ ...loss, dead_letters }], exchanges_deleted: [], rights: [] });
+  assert.ok(!covers(of(true), of(false), 2));
+  assert.ok(covers(of(false), of(true), 1.1));
+});

@@ -62,8 +62,8 @@ export const policyKeys = (catalogue: Argument[]): Argument[] =>
   catalogue
     .filter((a) => a.policy_key)
     .map((a) => {
-      const spares = a.policy_key === "message-ttl" ? " Messages that already wait are spared." : "";
-      return { ...a, name: a.policy_key, help: a.help + spares };
+      const keeps = a.policy_key === "message-ttl" ? " Messages that already wait keep their former TTL." : "";
+      return { ...a, name: a.policy_key, help: a.help + keeps };
     });
 
 /** needs maps a queue's argument to another one, without which it is refused or has no effect. */

@@ -221,7 +221,16 @@ export function Messages({ queue, eager, retry, delayed }: MessagesProps) {
           </div>
         </>
       )}
-      {ending && <EndDelays verb={ending} path={path} ids={[...selected]} match={match} close={() => end(undefined)} />}
+      {ending && (
+        <EndDelays
+          verb={ending}
+          queue={queue}
+          path={path}
+          ids={[...selected]}
+          match={match}
+          close={() => end(undefined)}
+        />
+      )}
       {deleting && <DeleteMessages path={path} ids={[...selected]} tag={found?.tag} close={() => remove(false)} />}
       {moving && (
         <MoveDialog
@@ -261,12 +270,26 @@ function DeleteMessages(props: { path: string; ids: string[]; tag?: string; clos
 type Ending = "Release" | "Cancel";
 
 /** EndDelays releases or cancels the selected delayed messages, or else all that have the text. */
-function EndDelays(props: { verb: Ending; path: string; ids: string[]; match: string; close: () => void }) {
-  const { verb, path, ids, match, close } = props;
+function EndDelays(props: {
+  verb: Ending;
+  queue: Queue;
+  path: string;
+  ids: string[];
+  match: string;
+  close: () => void;
+}) {
+  const { verb, queue, path, ids, match, close } = props;
   const { tell } = useApp();
   const cancel = verb === "Cancel";
-  const all = match ? `All delayed messages with “${match}”` : "All delayed messages of this queue";
+  const delayed = plural(queue.messages_delayed, "delayed message");
+  const all = match ? `Of the ${delayed}, all with “${match}”` : `This queue's ${delayed}`;
   const action = async () => {
+    if (cancel && ids.length === 0) {
+      const now = await call<Queue>("GET", at`queues/${queue.vhost}/${queue.name}`);
+      if (now.messages_delayed > queue.messages_delayed * 1.1) {
+        throw new Error("Nothing was deleted, because more messages are delayed now. Check them, and confirm again.");
+      }
+    }
     const selection = ids.length > 0 ? { ids } : match ? { match } : { all: true };
     let total = 0;
     for (let from: object | undefined = {}; from; ) {
@@ -288,7 +311,7 @@ function EndDelays(props: { verb: Ending; path: string; ids: string[]; match: st
       <Form submit={cancel ? "Delete them" : "Release them"} danger={cancel} action={action} close={close}>
         <p>
           {ids.length > 0 ? plural(ids.length, "selected message") : all}{" "}
-          {cancel ? "will be deleted permanently." : "will become ready now."}
+          {cancel ? "will be deleted permanently." : "will become ready now, if the queue has room."}
         </p>
       </Form>
     </Dialog>

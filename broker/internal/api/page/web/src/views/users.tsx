@@ -65,7 +65,7 @@ export function Users({ name, forLimits }: { name?: string; forLimits?: boolean 
               : () =>
                   remove({
                     title: `Delete user “${u.name}”?`,
-                    text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions are deleted too, and their connections are closed.`,
+                    text: `${u.name === rights.user.name ? "That is you. " : ""}Their permissions are deleted too, and their connections are closed. That deletes their exclusive queues, and can end auto-delete queues, with all their messages.`,
                     path: at`users/${u.name}`,
                   })
           }
