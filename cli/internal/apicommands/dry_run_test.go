@@ -67,7 +67,13 @@ func TestALimitOnBytesCountsOnlyTheBodiesOfDelayedMessages(t *testing.T) {
 // askAPI sends a request without a body, and returns the answer. Each user's password is its name.
 func askAPI(t *testing.T, user, method, path string) (status int, body string) {
 	t.Helper()
-	request, err := http.NewRequest(method, os.Getenv("MIRRORMQ_API")+"/api/"+path, nil)
+	return sendAPI(t, user, method, path, "")
+}
+
+// sendAPI is like askAPI, for a request with a body.
+func sendAPI(t *testing.T, user, method, path, sent string) (status int, body string) {
+	t.Helper()
+	request, err := http.NewRequest(method, os.Getenv("MIRRORMQ_API")+"/api/"+path, strings.NewReader(sent))
 	testsupport.Must(t, err)
 	request.SetBasicAuth(user, user)
 	request.Close = true
@@ -184,4 +190,45 @@ func TestConsumeSaysThatItsQueueIsPaused(t *testing.T) {
 	waiting.Stderr.WaitFor(t, note)
 	run("queue resume q").Want(t, exit.OK)
 	waiting.Stderr.WaitFor(t, "2 messages acknowledged")
+}
+
+func TestALimitSaysWhatBecomesOfItsDeadLetters(t *testing.T) {
+	run := startShell(t)
+	run("queue declare dead --max-length 25").Want(t, exit.OK)
+	for _, line := range []string{"dead m --count 20", "--declare q m --count 60", "--declare loop m --count 60"} {
+		run("publish "+line).Want(t, exit.OK)
+	}
+	run("queue set q --max-length 10 --dead-letter= --dead-letter-key dead").Want(t, exit.OK,
+		`dead-letters 50 of the 60 messages in queue "q"`, `deletes 45 of the 70 messages in queue "dead"`)
+	run("queue set loop --max-length 10 --dead-letter=").Want(t, exit.OK, `deletes 50 of the 60 messages in queue "loop"`)
+}
+
+func TestAMoveWarnsOfItsTargetsTTL(t *testing.T) {
+	run := startShell(t)
+	run("queue declare brief --ttl 1h").Want(t, exit.OK)
+	run("publish --declare q m --count 3").Want(t, exit.OK)
+	_, got := sendAPI(t, "guest", http.MethodPut, "dry-run/moves/%2F/m", `{"queue":"q","to":"brief"}`)
+	testsupport.ExpectText(t, "the dry run", got, `"queue":"brief","cause":"message_ttl","messages":3,"discarded":0,"later":3`)
+	run("queue set brief --off ttl").Want(t, exit.OK, "messages that already wait keep their former TTL")
+}
+
+func TestTheLastUnbindingCountsTheExchangesDelayedMessages(t *testing.T) {
+	run := startShell(t)
+	for _, line := range []string{
+		"queue declare q --type stream", "exchange declare x --type x-delayed-message --arg x-delayed-type=direct",
+		"bind x q -k k", "publish --exchange x -k k m --count 3 --delay 1h",
+	} {
+		run(line).Want(t, exit.OK)
+	}
+	_, got := askAPI(t, "guest", http.MethodDelete, "dry-run/bindings/%2F/e/x/q/q/k")
+	testsupport.ExpectText(t, "the dry run", got, `"exchange":"x","cause":"no_route","messages":3,"discarded":0,"later":3`)
+}
+
+func TestPermitWarnsOnlyIfItReplacesANarrowerPermission(t *testing.T) {
+	run := startShell(t)
+	importText(t, `{"users":[{"name":"app","password":"app"}]}`).Want(t, exit.OK)
+	if r := run("user permit app --write ^a").Want(t, exit.OK); strings.Contains(r.Stderr, "warning") {
+		t.Errorf("want no warning of a first permission, got %s", r.Stderr)
+	}
+	run("user permit app --read ^b").Want(t, exit.OK, `write="^a" to configure=".*" read="^b" write=".*"`)
 }

@@ -67,6 +67,9 @@ func setQueue(c *cli.Context, name string) error {
 // warnOfIdleOverrides names the new overrides that the broker accepts, but that can't do what the operator expects.
 func warnOfIdleOverrides(ctx context.Context, c *cli.Context, a *api.Client, q *changedQueue, change json.RawMessage) {
 	changed, _ := argflags.ParseObject(string(change))
+	if _, changesTTL := changed["message-ttl"]; changesTTL {
+		ui.Say(c, "note: messages that already wait keep their former TTL")
+	}
 	isSet := func(key string) bool { return changed[key] != nil && q.inForce(key) != "" }
 	for _, setting := range catalogue.All() {
 		if setting.Needs == "" || !isSet(setting.PolicyKey) || changed[setting.PolicyKey] == "disabled" {

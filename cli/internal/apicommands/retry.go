@@ -102,7 +102,7 @@ func retry(c *cli.Context) error {
 	return awaitMove(c, move)
 }
 
-// confirmMove asks at a terminal if a target may drop some messages as duplicates. A move discards no others.
+// confirmMove asks at a terminal if a target may drop some messages as duplicates, or by its TTL. A move discards no others.
 func confirmMove(c *cli.Context, queue string) error {
 	if !consent.WouldAsk(c) {
 		return nil

@@ -3,12 +3,16 @@ package apicommands
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/mirrormq/mirrormq/cli/internal/api"
+	"github.com/mirrormq/mirrormq/cli/internal/cmdline"
+	"github.com/mirrormq/mirrormq/cli/internal/consent"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
 	"github.com/mirrormq/mirrormq/cli/internal/ui"
 	"github.com/mirrormq/mirrormq/internal/model/apitypes"
@@ -148,25 +152,46 @@ Examples:
    mirrormq user permit shop                            (allow everything in the vhost /)
    mirrormq user permit shop --configure '' --write '^orders$' --read ''
    mirrormq user permit shop --vhost test`,
-		Flags: api.Flags(vhostFlag(),
+		Flags: api.Flags(vhostFlag(), consent.YesFlag(),
 			&cli.StringFlag{Name: "configure", Value: ".*", Usage: "declare and delete queues and exchanges that `PATTERN` matches"},
 			&cli.StringFlag{Name: "write", Value: ".*", Usage: "publish to exchanges and bind queues that `PATTERN` matches"},
 			&cli.StringFlag{Name: "read", Value: ".*", Usage: "consume and get from queues that `PATTERN` matches, and bind to such exchanges"},
 		),
-		Action: nameAction("a user's name", func(ctx context.Context, c *cli.Context, a *api.Client, name string) error {
-			vhost := c.String("vhost")
-			p := apitypes.Permission{User: name, Vhost: vhost, Configure: c.String("configure"), Write: c.String("write"), Read: c.String("read")}
-			err := a.Do(ctx, http.MethodPut, api.PermissionPath(vhost, name), p, nil)
-			switch {
-			case apitypes.KindOf(err) == apitypes.KindNoUserOrVhost:
-				return exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq user list, and vhost list"), "there is no user %q, or no vhost %q", name, vhost)
-			case err != nil:
-				return err
-			}
-			return ui.Report(c, p, "user %q may use vhost %q: configure %s, write %s, read %s",
-				name, vhost, ui.QuotedPattern(p.Configure), ui.QuotedPattern(p.Write), ui.QuotedPattern(p.Read))
-		}),
+		Action: cmdline.WithArgument("a user's name", permit),
 	}
+}
+
+func permit(c *cli.Context, name string) error {
+	vhost := c.String("vhost")
+	p := apitypes.Permission{User: name, Vhost: vhost, Configure: c.String("configure"), Write: c.String("write"), Read: c.String("read")}
+	if err := confirmWidening(c, p); err != nil {
+		return err
+	}
+	return api.With(c, func(ctx context.Context, a *api.Client) error {
+		err := a.Do(ctx, http.MethodPut, api.PermissionPath(vhost, name), p, nil)
+		switch {
+		case apitypes.KindOf(err) == apitypes.KindNoUserOrVhost:
+			return exit.Errorf(exit.NotFound, cmp.Or(ui.BlanksAround(name, vhost), "see mirrormq user list, and vhost list"), "there is no user %q, or no vhost %q", name, vhost)
+		case err != nil:
+			return err
+		}
+		return ui.Report(c, p, "user %q may use vhost %q: configure %s, write %s, read %s",
+			name, vhost, ui.QuotedPattern(p.Configure), ui.QuotedPattern(p.Write), ui.QuotedPattern(p.Read))
+	})
+}
+
+// confirmWidening warns and asks if a permission replaces a narrower one: a pattern that is left out allows everything.
+func confirmWidening(c *cli.Context, p apitypes.Permission) error {
+	body, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	found, err := consent.Try(c, http.MethodPut, api.PermissionPath(p.Vhost, p.User), body)
+	if err != nil {
+		return err
+	}
+	found.Rights = slices.DeleteFunc(found.Rights, func(r apitypes.RightChange) bool { return r.Before == nil })
+	return consent.To(c, found)
 }
 
 func userForbidCommand() *cli.Command {

@@ -94,6 +94,7 @@ func Warn(c *cli.Context, found apitypes.DryRun) bool {
 var subjects = map[string]string{
 	apitypes.LossLengthLimit: "the length limit", apitypes.LossRetention: "the retention", apitypes.LossDeliveryLimit: "the delivery limit",
 	apitypes.LossAtMostOnce: "at-most-once", apitypes.LossDuplicates: "deduplication",
+	"message_ttl": "the TTL", "no_route": "the lack of a binding",
 }
 
 func describeLoss(l apitypes.Loss) string {

@@ -28,7 +28,10 @@ func (r *DryRuns) DryRun(ops []byte, examine func(leader string, list []backlog.
 		return d.DryRun, nil, err
 	}
 	var before rights
-	after, fx, err := read(r.source, topology.NewRehearsal).Play(ops, func(state *topology.State) { before = rightsOf(state) })
+	var routed []*topology.Queue
+	after, fx, err := read(r.source, topology.NewRehearsal).Play(ops, func(state *topology.State) {
+		before, routed = rightsOf(state), routedDelayQueues(state)
+	})
 	if err != nil {
 		return d.DryRun, nil, err
 	}
@@ -42,6 +45,8 @@ func (r *DryRuns) DryRun(ops []byte, examine func(leader string, list []backlog.
 	for _, c := range changed {
 		d.addChanged(c, after)
 	}
+	d.addPushedOut(after)
+	d.addUnrouted(routed, after)
 	base.SortStable(d.Losses, func(a, b apitypes.Loss) int {
 		return cmp.Or(cmp.Compare(a.Vhost, b.Vhost), cmp.Compare(a.Queue, b.Queue))
 	})
@@ -67,7 +72,8 @@ func (r *DryRuns) PlanImport(ctx context.Context, d *definitions.File, by string
 // dryRun collects the losses of one change.
 type dryRun struct {
 	apitypes.DryRun
-	source *Source
+	source   *Source
+	arrivals []arrival // the dead letters of the losses, by target
 }
 
 func (d *dryRun) addDeleted(deleted []*topology.Queue) {
@@ -151,13 +157,13 @@ func (d *dryRun) examineAll(changed []*changedQueue, examine func(string, []back
 
 func (d *dryRun) addChanged(c *changedQueue, after *topology.State) {
 	q := &c.now
-	_, _, _, hasExchange := queueargs.DeadLetterExchange(c.after)
-	deadLetters := hasExchange && brokenExchangeIn(after, c.after) == nil
+	route := deadLetterRouteOf(after, c.after)
 	add := func(loss apitypes.Loss) {
 		loss.Vhost, loss.Queue, loss.Unknown = q.Vhost, q.Name, loss.Unknown || q.CountsUnknown
 		loss.Estimated = loss.Estimated || q.Stale
 		if loss.Discarded+loss.Later > 0 || loss.Unknown || loss.Expires > 0 {
 			d.Losses = append(d.Losses, loss)
+			d.noteArrivals(loss, route)
 		}
 	}
 	switch l := c.limits; {
@@ -166,11 +172,11 @@ func (d *dryRun) addChanged(c *changedQueue, after *topology.State) {
 		add(apitypes.Loss{Cause: apitypes.LossRetention, Messages: q.Ready, Discarded: c.excess.Surplus, Unknown: q.Ready > 0 && !c.excess.Known})
 	default:
 		loss := c.lossByLength()
-		loss.DeadLetters = deadLetters
+		loss.DeadLetters = route.leadsAway
 		add(loss)
 	}
 	if c.excess.Deliveries > 0 { // Such a message goes when it is returned again, or when its queue gets a new leader.
-		add(apitypes.Loss{Cause: apitypes.LossDeliveryLimit, Messages: q.Ready, Later: c.excess.Deliveries, DeadLetters: deadLetters})
+		add(apitypes.Loss{Cause: apitypes.LossDeliveryLimit, Messages: q.Ready, Later: c.excess.Deliveries, DeadLetters: route.leadsAway})
 	}
 	if c.atMostOnce && (q.WaitsFor == figures.LacksTargetRoom || q.WaitsFor == figures.LacksTarget) { // They count as unacked.
 		add(apitypes.Loss{Cause: apitypes.LossAtMostOnce, Messages: q.Unacked, Discarded: q.Unacked, Estimated: q.Consumers > 0})

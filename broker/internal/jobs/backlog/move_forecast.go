@@ -40,25 +40,43 @@ func (s *Store) Forecast(ctx context.Context, move Move) (apitypes.DryRun, error
 		case err != nil:
 			return f.DryRun, err
 		case failure != nil || isPastLast || part.Next == 0:
-			return f.DryRun, failure
+			return f.result(), failure
 		}
 		move.After = part.Next
 		looked += part.Looked
 		f.Move.Partial = looked >= maxExamined || bytes >= maxExaminedBytes
 	}
-	return f.DryRun, nil
+	return f.result(), nil
 }
 
 // forecast counts the messages of a move.
 type forecast struct {
 	apitypes.DryRun
-	rooms map[entry.QueueID]*targetRoom
+	rooms    map[entry.QueueID]*targetRoom
+	expiring []*targetRoom // the targets in which the moved messages will expire
+}
+
+// lossMessageTTL is the cause of a loss in a target that has a TTL, but neither a consumer nor a dead-letter exchange.
+const lossMessageTTL = "message_ttl"
+
+func (f *forecast) result() apitypes.DryRun {
+	for _, room := range f.expiring {
+		if room.taken > 0 {
+			f.Losses = append(f.Losses, apitypes.Loss{
+				Vhost: room.queue.Vhost, Queue: room.queue.Name, Cause: lossMessageTTL,
+				Messages: room.taken, Later: room.taken, Estimated: f.Move.Partial,
+			})
+		}
+	}
+	return f.DryRun
 }
 
 // targetRoom is the room that a target has left under the rule queue.RefuseIfFull.
 type targetRoom struct {
+	queue           *topology.Queue
 	messages, bytes uint64
-	isFull          bool // the target has refused a message, so it gets no later one
+	taken           uint64 // the messages that the move gives it
+	isFull          bool   // the target has refused a message, so it gets no later one
 }
 
 // add counts one message. Its letter is nil if it has no target.
@@ -76,6 +94,7 @@ func (f *forecast) add(ctx context.Context, s *Store, l *letter) error {
 	if !room.isFull && room.messages > 0 && size <= room.bytes {
 		room.messages--
 		room.bytes -= size
+		room.taken++
 		f.Move.Moved++
 		return nil
 	}
@@ -89,12 +108,14 @@ func (f *forecast) add(ctx context.Context, s *Store, l *letter) error {
 
 // measure notes the room of a target.
 func (f *forecast) measure(ctx context.Context, s *Store, to *topology.Queue) error {
-	room, settings := &targetRoom{messages: NoLimit, bytes: NoLimit}, queueargs.Settings(to)
+	room, settings := &targetRoom{queue: to, messages: NoLimit, bytes: NoLimit}, queueargs.Settings(to)
 	f.rooms[to.ID] = room
 	if to.Deduplication().Header != "" {
 		f.Losses = append(f.Losses, apitypes.Loss{Vhost: to.Vhost, Queue: to.Name, Cause: apitypes.LossDuplicates, Unknown: true})
 	}
-	if !settings.MayDiscardNew() && !settings.Refuses() {
+	_, _, _, deadLetters := queueargs.DeadLetterExchange(to)
+	dropsExpired, isLimited := settings.Expires && !deadLetters, settings.MayDiscardNew() || settings.Refuses()
+	if !dropsExpired && !isLimited {
 		return nil
 	}
 	gateway := s.Gateways.Get(to.Group)
@@ -104,6 +125,12 @@ func (f *forecast) measure(ctx context.Context, s *Store, to *topology.Queue) er
 	counts, err := gateway.Requests.Count(ctx, to.ID)
 	if err != nil {
 		return err
+	}
+	if dropsExpired && (counts.Consumers == 0 || settings.Paused) {
+		f.expiring = append(f.expiring, room)
+	}
+	if !isLimited {
+		return nil
 	}
 	held := counts.Ready + counts.Delayed + either(settings.DropsHead(), counts.Unacked, 0)
 	if settings.LimitsLength {
