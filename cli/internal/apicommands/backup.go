@@ -140,25 +140,30 @@ func reportGaps(c *cli.Context, path string, s *backupfile.Summary) error {
 	if s.IsComplete() {
 		return nil
 	}
+	warnOfGaps(c, s.Gaps)
+	for _, loss := range s.SetAside {
+		ui.Say(c, "warning: %v", loss)
+	}
+	hint := "it can be restored, but keep the earlier backups: they may have the missing messages"
+	if len(s.SetAside) > 0 {
+		hint += ". Once you have dealt with a loss, delete the file that its warning names"
+	}
+	return exit.Errorf(exit.Damaged, hint, "%s has all messages except %s", path, missingFrom(s))
+}
+
+// missingFrom lists all that a backup lacks. It sums nothing, because Damaged and SetAside may count the same message.
+func missingFrom(s *backupfile.Summary) string {
 	var missing []string
 	for _, q := range s.Damaged {
 		missing = append(missing, fmt.Sprintf("%s of queue %q in vhost %q", ui.Plural(q.Messages, "damaged message"), q.Name, q.Vhost))
 	}
 	if len(s.Gaps) > 0 {
-		warnOfGaps(c, s.Gaps)
 		missing = append(missing, ui.Plural(len(s.Gaps), "gap")+" in its streams")
 	}
-	hint := "it can be restored, but keep the earlier backups: they may have the missing messages"
-	for _, loss := range s.SetAside {
-		ui.Say(c, "warning: %v", loss)
-	}
 	if len(s.SetAside) > 0 {
-		hint += ". Once you have dealt with a loss, delete the file that its warning names"
-		if len(s.Damaged) == 0 {
-			missing = append(missing, "those that damage has taken")
-		}
+		missing = append(missing, "the earlier losses that the warnings name")
 	}
-	return exit.Errorf(exit.Damaged, hint, "%s has all messages except %s", path, strings.Join(missing, ", "))
+	return strings.Join(missing, ", ")
 }
 
 func warnOfGaps(c *cli.Context, gaps apitypes.StreamGaps) {

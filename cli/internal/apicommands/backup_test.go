@@ -15,6 +15,8 @@ import (
 
 	"github.com/mirrormq/mirrormq/cli/internal/clitest"
 	"github.com/mirrormq/mirrormq/cli/internal/exit"
+	"github.com/mirrormq/mirrormq/internal/model/apitypes"
+	"github.com/mirrormq/mirrormq/internal/model/backupfile"
 	"github.com/mirrormq/mirrormq/internal/testsupport"
 )
 
@@ -99,6 +101,14 @@ func TestABackupWithAGapExitsWithAnErrorAndReplacesNoFile(t *testing.T) {
 	clitest.Run(t, "", "backup", file+"2", "--api", api).Want(t, exit.Damaged, gap)
 	_, other := clitest.StartBroker(t)
 	clitest.Run(t, "", "restore", file+"2", "--api", other).Want(t, exit.OK, gap, "restored 2 messages")
+}
+
+func TestABackupWithNewDamageAlsoLacksTheEarlierLosses(t *testing.T) {
+	s := backupfile.Summary{Damaged: []backupfile.Queue{{Vhost: "/", Name: "q", Messages: 7}}}
+	s.SetAside = []apitypes.SetAside{{Vhost: "/", Queue: "q", Messages: 13}}
+	if got, want := missingFrom(&s), `7 damaged messages of queue "q" in vhost "/", the earlier losses that the warnings name`; got != want {
+		t.Errorf("the backup lacks %s, want %s", got, want)
+	}
 }
 
 // An interrupted backup creates no file, and leaves an existing file unchanged.
