@@ -47,6 +47,11 @@ func (c simCheckpoints) Floor(g entry.GroupID) (floor entry.Position) {
 	return floor
 }
 
+// Term runs on the group's loop, like the calls of raft.
+func (c simCheckpoints) Term(g entry.GroupID, index uint64) (uint64, error) {
+	return simGroupLog{c.p.of.disk}.Term(g, index)
+}
+
 func (c simCheckpoints) HardState(g entry.GroupID) (state log.HardState, ok bool) {
 	defer c.leave()
 	if l := c.enter(g); l != nil && l.state != nil {

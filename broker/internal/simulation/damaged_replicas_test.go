@@ -92,12 +92,27 @@ func TestKilledBrokersRepairTheirLogsFromEachOther(t *testing.T) {
 	})
 }
 
+func stopWithCheckpoint(h *host) {
+	_, l := h.now()
+	l.process.Post(l.stop)
+	h.r.wait(2 * stopTimeout)
+}
+
+// b3 can't send the damaged bodies with its checkpoint, and can't commit their loss without a mirror.
+func TestOneCheckpointTakesAllBrokersPastTheSameDamage(t *testing.T) {
+	after := recordShortLife(t, stopWithCheckpoint)
+	waiting := after.confirmed["waiting"]
+	for _, body := range waiting[50:60] { // They were published together, and may share an entry.
+		for i := range after.disks {
+			after.disks[i] = garble(t, after.disks[i], body, 0, 40)
+		}
+	}
+	after.confirmed["waiting"] = slices.Delete(waiting, 50, 60)
+	after.restart(t, "123", "")
+}
+
 func TestTwoDamagedBrokersTakeTheCheckpointOfTheThird(t *testing.T) {
-	after := recordShortLife(t, func(h *host) {
-		_, l := h.now()
-		l.process.Post(l.stop)
-		h.r.wait(2 * stopTimeout)
-	})
+	after := recordShortLife(t, stopWithCheckpoint)
 	for i := range 2 {
 		after.disks[i] = garble(t, after.disks[i], passedMessage, 0, 40)
 	}

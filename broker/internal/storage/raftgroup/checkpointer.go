@@ -31,6 +31,7 @@ type CheckpointLog interface {
 	ReadEntry(g entry.GroupID, index uint64, dst []byte) (log.Entry, error)
 	Bounds(g entry.GroupID) (first, last entry.Position, ok bool)
 	Floor(g entry.GroupID) entry.Position
+	Term(g entry.GroupID, index uint64) (uint64, error)
 	HardState(g entry.GroupID) (log.HardState, bool)
 }
 

@@ -24,6 +24,8 @@ const (
 	maxLogWrites = 4
 )
 
+var errLogChanged = errors.New("broker: a leader may have overwritten the entries that the checkpoint needs")
+
 // receiver is an incoming transfer. Entries go to the log as they arrive, but the group does not
 // use them until the checkpoint is installed. The checkpoint goes to a temporary file.
 type receiver struct {
@@ -45,6 +47,7 @@ type receiver struct {
 	}
 
 	refilled  uint64        // see Standby
+	keepsLog  bool          // the answer has declined all bodies, because the hidden end of the log has them
 	file      *stateFile    // nil until an offer is accepted
 	logWrites chan struct{} // semaphore: one element per pending log write
 }
@@ -187,16 +190,22 @@ func (s *receiver) handle(m message) (over bool, err error) {
 // the leader. The answer also carries the commit index in the mirror's log. The leader skips the
 // message bodies up to that index, because the mirror has applied those entries and still has every
 // entry that is in use.
+//
+// A mirror that hides a damaged end of its log may have the offered position there. The checkpoint then continues that
+// log, so the mirror asks for no bodies. The leader may be unable to send them: it can have the same damage, and needs
+// this mirror to commit the loss.
 func (s *receiver) answerOffer() (needed bool, err error) {
 	type outcome struct {
-		needed bool
-		err    error
+		needed, keepsLog bool
+		err              error
 	}
 	k := s.replica.checkpoints
 	o, err := raftgroup.Ask(s.context, s.replica.loop, func() outcome {
 		needed, err := k.Node().Offer(s.at)
+		term, missing := k.Log().Term(s.group, s.at.Index)
+		keepsLog := k.Node().Hides() && missing == nil && term == s.at.Term
 		s.replica.loop.Wake()
-		return outcome{needed, err}
+		return outcome{needed, keepsLog, err}
 	})
 	if err = errors.Join(err, o.err); err != nil {
 		return false, err
@@ -211,6 +220,9 @@ func (s *receiver) answerOffer() (needed bool, err error) {
 	state, _ := k.Log().HardState(s.group)
 	_, last, _ := k.Log().Bounds(s.group)
 	committed := min(max(state.Commit, k.Log().Floor(s.group).Index), last.Index)
+	if s.keepsLog = o.keepsLog; s.keepsLog {
+		committed = s.at.Index
+	}
 	s.reply(kindAnswer, binary.AppendUvarint(answer, max(committed, s.refilled)))
 	return o.needed, nil
 }
@@ -285,6 +297,9 @@ func (s *receiver) install(head raftgroup.Head, adopt func()) error {
 	for {
 		// Ignore cancellation: once the group's loop has the request, the loop may adopt the checkpoint.
 		o, err := raftgroup.Ask(context.WithoutCancel(s.context), s.replica.loop, func() outcome {
+			if s.keepsLog && !s.replica.checkpoints.Node().Hides() {
+				return outcome{err: errLogChanged}
+			}
 			adopted, err := s.replica.checkpoints.Install(s.replica.loop, s.at, head, adopt, written)
 			return outcome{adopted, err}
 		})
