@@ -176,15 +176,19 @@ func (l *Log) SetAside(id entry.GroupID, index uint64) (path string, err error) 
 		}
 	}
 	name := fmt.Sprintf("group-%d-entry-%d-in-%d", id, index, s.at.file.first) // A replaced entry can be damaged again.
+	_, absent := l.files.Stat(filepath.Join(l.DamagedDirectory(), name))
 	path, err = keepDamaged(l.files, l.dir, name, s.bytes)
 	if err != nil {
 		return "", err
 	}
 	// The disk has just stored a file. So a read that still fails is no passing fault of the whole device.
-	if s, err = l.examine(id, index); err != nil || s.damage == nil {
-		return "", errors.Join(err, l.files.Remove(path))
+	if s, err = l.examine(id, index); err == nil && s.damage != nil {
+		return path, nil
 	}
-	return path, nil
+	if absent == nil { // The file names the loss that an earlier call has found.
+		return "", err
+	}
+	return "", errors.Join(err, l.files.Remove(path))
 }
 
 // keepDamaged stores damaged bytes below a log's directory, unless a file has that name already.

@@ -141,3 +141,38 @@ func TestCompactionWaitsUntilADamagedEntryIsSetAside(t *testing.T) {
 		}
 	})
 }
+
+// beforeStat calls a function before each look at a file of damaged bytes.
+type beforeStat struct {
+	files.System
+	do func()
+}
+
+func (s *beforeStat) Stat(path string) (fs.FileInfo, error) {
+	if filepath.Base(filepath.Dir(path)) == damagedName {
+		s.do()
+	}
+	return s.System.Stat(path)
+}
+
+func TestKeptBytesStayIfTheirEntryIsReleasedWhileItIsSetAsideAgain(t *testing.T) {
+	disk := &beforeStat{System: fastFiles, do: func() {}}
+	l, err := open(t.TempDir(), Options{OnDamage: ignoreDamage}, disk)
+	testsupport.Must(t, err)
+	defer mustClose(t, l)
+	fill(t, l, 1, 1, 1, 10, 1000)
+	mustCheckpoint(t, l, 1, 1, 10, "state")
+	at, _ := l.locate(1, 1)
+	content := mustRead(t, at.file.path)
+	clear(content[at.offset+100:][:100])
+	mustWrite(t, at.file.path, content)
+	kept, err := l.SetAside(1, 1)
+	testsupport.Must(t, err)
+
+	disk.do = func() { l.Release(1, 1) }
+	_, err = l.SetAside(1, 1)
+	testsupport.ExpectError(t, "the second call", err, ErrNotFound)
+	if _, err := os.Stat(kept); err != nil {
+		t.Errorf("the kept bytes are gone: %v", err)
+	}
+}
