@@ -3,6 +3,7 @@ package broker_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"testing"
 
@@ -95,7 +96,10 @@ func TestOnlyAPromiseWaitsForTheDisk(t *testing.T) {
 		{name: "after that consumer", publishes: true, settlements: true},
 	} {
 		c := bt.NewClient(t, b)
-		c.Declare(test.name, test.arguments)
+		// Without a limit, nothing waits for a requeue, so it would follow the previous entry, as an ack does.
+		arguments := amqp091.Table{"x-max-length": 100}
+		maps.Copy(arguments, test.arguments)
+		c.Declare(test.name, arguments)
 		exchange, prepare, commit := "", func(*amqp091.Publishing, int64) {}, func() {}
 		switch test.name {
 		case "confirms":
