@@ -1,4 +1,4 @@
-// What a change would discard or allow, as the broker's dry run tells it. The page never works that out by itself.
+// This file describes the result of a dry run: the messages that a change discards, and the rights that it widens.
 import { at, call, Failure } from "./api";
 import { count, duration, plural } from "./format";
 
